@@ -41,7 +41,8 @@ class Maintenance(ClusterCommand):
     details = """The node may already be down. Corrupt records, a cluster that is not serving, and
         trouble with the only readable copy of a partition are still reported.
 
-        No other machine is bypassed meanwhile, so a slow one slows the site.
+        A slow storage is not bypassed meanwhile if the stop needs it, so it slows the site.
+        Otherwise its bypass continues, even if only one copy stays readable.
 
         Maintenance lasts at most 30 days; repeat the command to extend it. Only time in which the
         cluster serves counts. When it ends, a storage that has been away for `rebuild-after` is

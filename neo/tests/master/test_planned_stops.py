@@ -65,7 +65,7 @@ def test_maintenance_of_a_zone_includes_other_machines_than_the_sick_one() -> No
 def test_a_bypass_lasts_through_maintenance_that_leaves_a_readable_copy() -> None:
     site = Machines('db1', 'db2', 'db3')
     site.bypass_s1()
-    assert 'bypass' not in site.order(SetMaintenance('db2', 60)).message
+    assert 'S1 is still bypassed, so' in site.order(SetMaintenance('db2', 60)).message
     site.run(2)
     assert site.bypassed == {'S1'}
     site.restart_behind(1)
@@ -74,6 +74,14 @@ def test_a_bypass_lasts_through_maintenance_that_leaves_a_readable_copy() -> Non
     site.order(SetMaintenance('db2', 0))        # its copies are not expected to be missing any more
     site.run(2)
     assert not site.bypassed
+
+
+@pytest.mark.parametrize('machines, target', [('db1 db2 db3 db4', 'db2'), ('db1 db2 db3', 'db1')])
+def test_maintenance_that_leaves_two_readable_copies_warns_of_nothing(machines: str,
+                                                                      target: str) -> None:
+    site = Machines(*machines.split())
+    site.bypass_s1()
+    assert 'bypass' not in site.order(SetMaintenance(target, 60)).message
 
 
 def test_a_bypass_begins_during_maintenance_that_leaves_a_readable_copy() -> None:

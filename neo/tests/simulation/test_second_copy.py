@@ -232,7 +232,7 @@ def test_maintenance_of_another_machine_ends_a_bypass_and_may_stop_only_answers(
 def test_the_site_keeps_its_speed_through_maintenance_that_leaves_a_readable_copy() -> None:
     site = bypass(Site(replicas=2).start(), .5)
     neoctl = Simulated(site.sim)
-    assert 'bypass' not in neoctl('maintenance', 'm3')
+    neoctl('maintenance', 'm3')
     assert neoctl('may-stop', 'S3') and stop(site, 'S3') < 1
     assert neoctl('may-stop', 'M3') and stop(site, 'M3') < 1
     assert site.rate() > .9
@@ -240,6 +240,20 @@ def test_the_site_keeps_its_speed_through_maintenance_that_leaves_a_readable_cop
     assert site.rate() > .9 and may_stop(site, 'S1')
     neoctl('maintenance', 'm3', '--end')
     assert site.rate(3) > .9 and not site.logged('no longer bypassed')
+    site.recovers()
+
+
+def test_the_advice_of_maintenance_keeps_a_second_readable_copy() -> None:
+    site = bypass(Site(replicas=2).start(), .5)
+    neoctl = Simulated(site.sim)
+    neoctl(*advised(neoctl('maintenance', 'm3'), 'the stop: `neoctl set bypass-slow false`'))
+    assert poll(site.sim, 30, lambda: letters(site.sim) == {'U'})
+    stop(site, 'S3')
+    site.sim.kill('S1')
+    site.sim.run_for(10)
+    assert site.rate() > 0
+    site.sim.restart('S1', 'S3')
+    neoctl('maintenance', 'm3', '--end')
     site.recovers()
 
 

@@ -3,6 +3,7 @@
 from collections.abc import Collection
 
 from ....cluster.formatting import rows_text
+from ....cluster.ids import node_order
 from ....cluster.monitoring.machines import machine_names
 from ....cluster.monitoring.may_stop import stops_needing
 from ....cluster.nodes.node import Node, Peer
@@ -48,6 +49,17 @@ class PlannedStops:
         work = [*self._planned(), *ids]
         return [sick for sick in filter(self._may_catch_up, self._times.set_aside())
                 if not set(ids).isdisjoint(self._needing([sick], work))]
+
+    def leaving_one_copy(self, ids: Collection[str]) -> list[str]:
+        """Return the bypassed storages that have a partition of which further work on these nodes
+        leaves a single readable copy."""
+        table = self._tables.newest
+        work = {*self._planned(), *ids}
+        exposed = set()
+        for cells, readable in zip(table.rows, table.readable):
+            if not set(ids).isdisjoint(readable) and len(set(readable) - work) == 1:
+                exposed.update(cells)
+        return sorted(exposed.intersection(self._announcements.bypassed) - work, key=node_order)
 
     def _planned(self) -> dict[str, str]:
         """Return the nodes that may stop at any moment, each with a template that says why."""
