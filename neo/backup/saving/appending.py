@@ -447,7 +447,7 @@ class Copying:
                 tip.after + 1, state.last + 1, known.digest, known.is_likely, consent, state.last):
             holes.see(metadata)
             last = metadata.tid
-            if _may_be_left_out(metadata, state, stored):
+            if _may_be_left_out(metadata, tip, state, stored):
                 entries, emptied = _peek(entries)
                 if consent.found and consent.found[-1].tid == last:
                     emptied = False
@@ -583,13 +583,15 @@ def _overtaken(branch: Branch, state: State) -> str | None:
             ' it would miss deletions' % (tid_text(state.pruned), branch.number))
 
 
-def _may_be_left_out(metadata: StoredMetadata, state: State, stored: Oids | None) -> bool:
+def _may_be_left_out(metadata: StoredMetadata, tip: Tip, state: State, stored: Oids | None) -> bool:
     """Return whether a full backup does without this transaction if it has no record left.  Above
     `pruned` it is needed if it may have deleted one of the objects that were `stored` before."""
     tid = metadata.tid
     if tid >= state.last:
         return False
-    if tid <= state.pruned:
+    # Not `state.pruned`: until its own pack, a standby has both the objects that a gap has deleted,
+    # and the transactions that delete them, which look emptied.
+    if tid <= tip.pruned:
         return True
     return (stored is not None and state.prunes and tid <= state.packed
             and not any(oid in stored for oid in metadata.oids))

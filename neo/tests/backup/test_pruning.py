@@ -17,14 +17,16 @@ from neo.backup.source.source import BackupClient
 from neo.backup.store.entries import TRANSACTION
 from neo.client.commit.undo import id_of
 from neo.client.history.scans import ObjectsChunk
+from neo.client.packing.deletions import METADATA
 from neo.cluster.table.facts import Facts
 from neo.cluster.table.partition_table import PartitionTable
 from neo.copying.transfers.following import Following
 from neo.copying.transfers.history import HistoryCopy
 from neo.history.errors import Interrupted
 from neo.history.facts import ClusterFacts
+from neo.protocol.checksum import NO_DATA
 from neo.protocol.packets import ListSerials, SetPackMetadata, SetPolicy, Truncate
-from neo.protocol.types import CHUNKS, MAX_TID
+from neo.protocol.types import CHUNKS, MAX_TID, REMOVED_BY_PACK, Imported, Record, StoredMetadata
 
 from ..advice import advised
 from ..daemons import Cluster, wait_for
@@ -222,6 +224,15 @@ def test_a_running_pack_holds_a_full_backup(tmp_path: Path) -> None:
         assert site.restored() == site.contents() and backed_up(site) == [last]
 
 
+def delete_as_in_a_gap(site: Site, oid: int, tid: int) -> int:
+    writer = site.storage.internals.imports.writer(None)
+    batch = writer.begin(None)
+    oids = batch.stream(iter([Record(oid, None, tid, REMOVED_BY_PACK, NO_DATA, None, None)]))
+    batch.end([(StoredMetadata(tid, 0, *METADATA, (oid,)), Imported(tid, tuple(oids)))])
+    writer.wait()
+    return tid
+
+
 @pytest.mark.parametrize('packs', ['never', 'between two files', 'within a file'])
 def test_a_full_backup_notices_the_pack_that_follows_adopted_pruning(site: Site,
                                                                      packs: str) -> None:
@@ -232,8 +243,7 @@ def test_a_full_backup_notices_the_pack_that_follows_adopted_pruning(site: Site,
         assert deletion not in tids(site)
 
     site.commit({0: b'root 1 2', 1: b'deleted', 2: b'live'})
-    site.commit({0: b'root 1 2'})
-    deletion = site.commit({0: b'root 2', 1: None})
+    deletion = delete_as_in_a_gap(site, 1, site.commit({0: b'root 1 2'}) + 1)
     last = site.commit({0: b'root 2'})
     ClusterFacts(site.storage).adopt_pack(Facts(packed=last, pruned=last))
     answers = iter([False, True, True])
@@ -245,6 +255,11 @@ def test_a_full_backup_notices_the_pack_that_follows_adopted_pruning(site: Site,
     site.back_up_with(at_call(0, pack) if packs == 'within a file' else lambda: False)
     assert site.restored() == site.contents()
     assert copies(site) == {'0001' if packs == 'never' else '0002'}
+    assert 'nothing is damaged' in succeeds('--check', site.folder, *address(site.cluster))
+    site.commit({0: b'root 2'})
+    site.back_up()
+    site.expire(time.time() + 1)
+    assert site.restored() == site.contents()
 
 
 def test_a_record_whose_metadata_was_pruned_is_copied(single: Site) -> None:
