@@ -238,9 +238,13 @@ def test_a_full_backup_notices_the_pack_that_follows_adopted_pruning(site: Site,
                                                                      packs: str) -> None:
     """A standby after a gap is in this state: its deletions count as pruned, and are still there.
     """
-    def pack() -> None:
+    def has_packed() -> bool:
         site.storage.internals.access.run(lambda core: core.order_pack(last))
-        assert deletion not in tids(site)
+        return deletion not in tids(site)
+
+    def pack() -> None:
+        # The hold of the interrupted backup lasts until the primary notices that it has left.
+        wait_for(has_packed, 'the deletion is pruned')
 
     site.commit({0: b'root 1 2', 1: b'deleted', 2: b'live'})
     deletion = delete_as_in_a_gap(site, 1, site.commit({0: b'root 1 2'}) + 1)
