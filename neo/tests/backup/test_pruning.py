@@ -207,6 +207,10 @@ def test_a_running_pack_holds_a_full_backup(tmp_path: Path) -> None:
     with Cluster(storages=3, admin=True, mysql=()) as cluster, ThreadPoolExecutor() as pool:
         site = Site(cluster, tmp_path)
         site.commit({0: b'root 1 2', 1: b'deleted', 2: b'deleted'})
+        # A pack waits for a running check, which would wait for the frozen storage.
+        cluster.wait_running()
+        cluster.ask(SetPolicy('check-every', None))
+        site.pack()
         site.commit({0: b'root', 1: None, 2: None})
         last = site.commit({0: b'root'})
         with site.open().writing() as folder:
@@ -215,7 +219,7 @@ def test_a_running_pack_holds_a_full_backup(tmp_path: Path) -> None:
             pack = pool.submit(site.storage.internals.access.run,
                                lambda core: core.order_pack(last))
             try:
-                wait_for(last_pack, 'the pack has begun')
+                wait_for(lambda: last_pack() == last, 'the pack has begun')
                 copying.catch_up()
             finally:
                 cluster.storages[2].signal(signal.SIGCONT)
