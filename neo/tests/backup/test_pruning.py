@@ -1,4 +1,5 @@
 """Backups, restores and migrations of a history whose transaction metadata packs remove."""
+import signal
 import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
@@ -16,11 +17,16 @@ from neo.backup.source.source import BackupClient
 from neo.backup.store.entries import TRANSACTION
 from neo.client.commit.undo import id_of
 from neo.client.history.scans import ObjectsChunk
+from neo.client.packing.deletions import METADATA
+from neo.cluster.table.facts import Facts
+from neo.cluster.table.partition_table import PartitionTable
 from neo.copying.transfers.following import Following
 from neo.copying.transfers.history import HistoryCopy
 from neo.history.errors import Interrupted
+from neo.history.facts import ClusterFacts
+from neo.protocol.checksum import NO_DATA
 from neo.protocol.packets import ListSerials, SetPackMetadata, SetPolicy, Truncate
-from neo.protocol.types import CHUNKS, MAX_TID
+from neo.protocol.types import CHUNKS, MAX_TID, REMOVED_BY_PACK, Imported, Record, StoredMetadata
 
 from ..advice import advised
 from ..daemons import Cluster, wait_for
@@ -186,6 +192,81 @@ def test_a_pack_that_only_waits_holds_no_full_backup(site: Site) -> None:
             undoing.tpc_abort(transaction)
         pack.result()
     site.back_up()
+    assert site.restored() == site.contents()
+
+
+def test_a_running_pack_holds_a_full_backup(tmp_path: Path) -> None:
+    """A frozen storage keeps the pack running, until the backup says that it waits."""
+    def last_pack() -> int:
+        return int(PartitionTable.unpack(cluster.describe().table).last_pack.tid)
+
+    def thaw(text: str) -> None:
+        site.said.append(text)
+        cluster.storages[2].signal(signal.SIGCONT)
+
+    with Cluster(storages=3, admin=True, mysql=()) as cluster, ThreadPoolExecutor() as pool:
+        site = Site(cluster, tmp_path)
+        site.commit({0: b'root 1 2', 1: b'deleted', 2: b'deleted'})
+        # A pack waits for a running check, which would wait for the frozen storage.
+        cluster.wait_running()
+        cluster.ask(SetPolicy('check-every', None))
+        site.pack()
+        site.commit({0: b'root', 1: None, 2: None})
+        last = site.commit({0: b'root'})
+        with site.open().writing() as folder:
+            copying = Copying(folder, BackupClient('test', cluster.client()), thaw, lambda: False)
+            cluster.storages[2].signal(signal.SIGSTOP)
+            pack = pool.submit(site.storage.internals.access.run,
+                               lambda core: core.order_pack(last))
+            try:
+                wait_for(lambda: last_pack() == last, 'the pack has begun')
+                copying.catch_up()
+            finally:
+                cluster.storages[2].signal(signal.SIGCONT)
+        pack.result()
+        assert site.said == ['the full backup starts once the running pack has finished']
+        assert site.restored() == site.contents() and backed_up(site) == [last]
+
+
+def delete_as_in_a_gap(site: Site, oid: int, tid: int) -> int:
+    writer = site.storage.internals.imports.writer(None)
+    batch = writer.begin(None)
+    oids = batch.stream(iter([Record(oid, None, tid, REMOVED_BY_PACK, NO_DATA, None, None)]))
+    batch.end([(StoredMetadata(tid, 0, *METADATA, (oid,)), Imported(tid, tuple(oids)))])
+    writer.wait()
+    return tid
+
+
+@pytest.mark.parametrize('packs', ['never', 'between two files', 'within a file'])
+def test_a_full_backup_notices_the_pack_that_follows_adopted_pruning(site: Site,
+                                                                     packs: str) -> None:
+    """A standby after a gap is in this state: its deletions count as pruned, and are still there.
+    """
+    def has_packed() -> bool:
+        site.storage.internals.access.run(lambda core: core.order_pack(last))
+        return deletion not in tids(site)
+
+    def pack() -> None:
+        # The hold of the interrupted backup lasts until the primary notices that it has left.
+        wait_for(has_packed, 'the deletion is pruned')
+
+    site.commit({0: b'root 1 2', 1: b'deleted', 2: b'live'})
+    deletion = delete_as_in_a_gap(site, 1, site.commit({0: b'root 1 2'}) + 1)
+    last = site.commit({0: b'root 2'})
+    ClusterFacts(site.storage).adopt_pack(Facts(packed=last, pruned=last))
+    answers = iter([False, True, True])
+    with pytest.raises(Interrupted):
+        site.back_up_with(lambda: next(answers))
+    assert len(backed_up(site)) == 1 and deletion in tids(site)
+    if packs == 'between two files':
+        pack()
+    site.back_up_with(at_call(0, pack) if packs == 'within a file' else lambda: False)
+    assert site.restored() == site.contents()
+    assert copies(site) == {'0001' if packs == 'never' else '0002'}
+    assert 'nothing is damaged' in succeeds('--check', site.folder, *address(site.cluster))
+    site.commit({0: b'root 2'})
+    site.back_up()
+    site.expire(time.time() + 1)
     assert site.restored() == site.contents()
 
 
