@@ -160,7 +160,9 @@ def test_a_rejected_branch_is_continued(single: Site, clone: Site) -> None:
     assert not has_alert(single)
     before = single.contents()
     night(clone, single)
-    assert single.restored('--at', hex(clone.contents()[0][0])) == before
+    rejected = clone.contents()[0][0]
+    assert 'only a rejected branch' in single.refused('--at', hex(rejected))
+    assert single.restored('--at', hex(rejected + 1)) == before     # no transaction, but a time
     assert 'branch 1 is rejected, but' in single.back_up()
     assert has_alert(single) and single.restored() == single.contents()
     assert single.restored('--branch', 1) == clone.contents()
