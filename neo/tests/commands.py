@@ -18,8 +18,9 @@ class Command(Process):
     def __init__(self, name, *arguments, cwd=None):
         need(CLUSTER)
         self._outputs = tempfile.TemporaryDirectory(prefix='neo-command-')
-        spawn = partial(Fork, errors=os.path.join(self._outputs.name, 'errors'),
-                        environment=dict(os.environ))
+        errors = Path(self._outputs.name, 'errors')
+        errors.touch()                  # a test may read it before the child has opened it
+        spawn = partial(Fork, errors=str(errors), environment=dict(os.environ))
         super().__init__(name, 'neo.scripts.' + name, arguments, cwd or os.getcwd(), spawn)
         self.output = Path(self._outputs.name, 'output')
         self.start()
