@@ -10,16 +10,17 @@ from collections import deque
 from collections.abc import Callable
 from functools import partial
 from math import inf
-from typing import Any
+from typing import Any, NamedTuple
 
 from ..cluster.monitoring.problems import DATABASE_LOCKED, read_only_server
 from ..cluster.nodes import events
 from ..cluster.nodes.node import Node, Peer
 from ..protocol import limits
-from ..protocol.packets import (ClusterStateChanged, ConfirmTerm, DatabaseLocked, Error,
-                                FindEarlier, Identify, ListObjects, ListRecords, ListSerials,
+from ..protocol.packets import (Abort, AddTail, ClusterStateChanged, ConfirmTerm, DatabaseLocked,
+                                Error, FindEarlier, Identify, ListObjects, ListRecords, ListSerials,
                                 ListTransactions, Load, LoadSome, Measure, NodesChanged,
-                                ObjectHistory, Ping, Store, TellActivity, TellVitals, Unlock, Vote)
+                                ObjectHistory, Ping, Reserve, Store, TellActivity, TellVitals,
+                                Unlock, Vote)
 from ..protocol.types import ClusterState, ErrorCode, NodeKind, Severity
 from .commit.transaction import may_be_successor
 from .commit.transactions import Transactions
@@ -43,7 +44,15 @@ RECORD_OVERHEAD = 200           # bytes of memory, beside the data
 
 
 class AlreadyServed(Exception):
-    """Ends the handler of a read that met the lock, because the stand-in has taken that read."""
+    """Ends the handler of a request that met the lock, because the stand-in has taken it."""
+
+
+class Request(NamedTuple):
+
+    peer: Peer
+    packet: Any
+    id: int
+    is_repeatable: bool         # its handler has changed nothing yet
 
 
 class StandIn:
@@ -63,8 +72,9 @@ class StandIn:
         self._bytes = 0
         self._report_at = 0.0
         self._critical_at = inf
-        self._reading: tuple[Peer, Any, int] | None = None      # the read that is being handled
-        self._has_taken_read = False
+        self._request: Request | None = None    # of a client, while it is being handled
+        self._has_taken_request = False
+        self._named: set[int] = set()           # the ttids and reservations of the held packets
         self._deferred: deque[Callable[[], None]] = deque()
         self._engine: Engine = node.engine
         self._batch = events.Batch()    # of the interrupted turn
@@ -74,23 +84,29 @@ class StandIn:
         return self._node.id
 
     # -- before a lock --------------------------------------------------------------------------
-    def watch_reads(self) -> None:
-        """Note which read is being handled: it carries buffered writes, so it may meet the lock."""
-        codes = {packet.code for packet in READS}
+    def watch_requests(self) -> None:
+        """Note which request is being handled.  Even a read may meet the lock, since it carries
+        buffered writes."""
+        codes = {packet.code for packet in (*READS, Store, Vote)}
         handlers = self._node.handlers = dict(self._node.handlers)
         for (code, kind, phase), handler in handlers.items():
             if code in codes and kind == NodeKind.CLIENT:
-                handlers[code, kind, phase] = partial(self._read, handler)
+                handlers[code, kind, phase] = partial(self._handle, handler)
 
-    def _read(self, handler: Callable[..., None], node: Any, peer: Peer, packet: Any,
-              request_id: int) -> None:
-        self._reading = peer, packet, request_id
+    def _handle(self, handler: Callable[..., None], node: Any, peer: Peer, packet: Any,
+                request_id: int) -> None:
+        interrupted = self._request
         try:
+            if type(packet) is Vote and node.engine.is_read_only and not packet.formers:
+                # A vote writes nothing.  Its commit would meet the server too late to be refused.
+                self._request = Request(peer, packet, request_id, True)
+                node.engine.wait_until_writable()
+            self._request = Request(peer, packet, request_id, type(packet) not in (Store, Vote))
             handler(node, peer, packet, request_id)
         except AlreadyServed:
             pass
         finally:
-            self._reading = None
+            self._request = interrupted
 
     # -- the beginning and the end --------------------------------------------------------------
     def begin(self, now: float, committed: Engine) -> None:
@@ -110,7 +126,7 @@ class StandIn:
             self._conditions.repeat()
             self._report_at = now       # unlike a lock, this does not end within seconds
         self.serves = self._may_be_needed()
-        self._has_taken_read = False
+        self._has_taken_request = False
         if not self.serves:
             return
         for batch in self.committing, self._batch:
@@ -118,9 +134,20 @@ class StandIn:
                 self._release_answers(batch)
         for ttid in list(node.parked):
             self._unpark(ttid)
-        if self._reading is not None:
-            node.take_later(*self._reading)
-            self._has_taken_read = True
+        if self._request is not None:
+            self._take_interrupted(self._request)
+
+    def _take_interrupted(self, request: Request) -> None:
+        peer, packet, request_id, is_repeatable = request
+        self._has_taken_request = is_repeatable
+        if type(packet) in READS:
+            self._node.take_later(peer, packet, request_id)
+        elif is_repeatable:
+            # Not `take_later`: its Abort may be in the rest of the turn, and must not overtake it.
+            peer.unanswered -= 1
+            self._hold_packet(events.Received(peer.connection, packet, request_id))
+        else:
+            self._named.add(packet.ttid)
 
     def _may_be_needed(self) -> bool:
         """An older primary continues without a storage only if that is silent."""
@@ -197,11 +224,12 @@ class StandIn:
         held = self._held
         self._held = []
         self._bytes = 0
+        self._named = set()
         return held
 
-    def end_read(self) -> None:
+    def end_request(self) -> None:
         """Call this last, from within the engine."""
-        if self._has_taken_read:
+        if self._has_taken_request:
             raise AlreadyServed
 
     def defer(self, function: Callable[[], None]) -> None:
@@ -261,7 +289,21 @@ class StandIn:
                                       ' writes are waiting'), event.request_id)
                 return
             self._bytes += _size(packet)
+            self._named.add(packet.ttid)
+        elif type(packet) in (Reserve, AddTail):
+            self._named.add(packet.number)
+        elif type(packet) is Abort and self._ends_nothing(peer, packet):
+            return                      # each refused commit sends one, maybe for hours
         self._hold(event)
+
+    def _ends_nothing(self, peer: Peer | None, abort: Abort) -> bool:
+        node = self._node
+        # Before that time, a tail may still be there.
+        if peer is None or peer.kind != NodeKind.CLIENT or node.now < self._critical_at:
+            return False
+        leases = node.leases.by_client.get(peer.data, ())
+        known = self._named, self._transactions.by_ttid, leases, node.space.without
+        return not any(ttid in ttids for ttid in abort.ttids for ttids in known)
 
     def _preview(self, packet: Any) -> None:
         """Take from a packet of the primary what reads depend on.  It is handled again later."""

@@ -18,7 +18,7 @@ class LockWaiter:
 
     def attach(self) -> None:
         if self._engine.outlast_locks(self._wait):
-            self._stand_in.watch_reads()
+            self._stand_in.watch_requests()
 
     def _wait(self, committed: Engine, attempt: Callable[[], bool]) -> None:
         loop, stand_in = self._loop, self._stand_in
@@ -36,7 +36,7 @@ class LockWaiter:
                 break
         self._engine.gets_on = gets_on
         loop.continue_turn(node, stand_in.end(clock.now()))
-        stand_in.end_read()
+        stand_in.end_request()
 
     def _serve(self, until: float) -> None:
         loop, stand_in = self._loop, self._stand_in

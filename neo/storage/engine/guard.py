@@ -12,7 +12,7 @@ READS = {'current', 'currents', 'earlier', 'find', 'free_space', 'get', 'history
 
 def guard(engine):
     """Decorator of a SqlEngine."""
-    for name in METHODS | {'release', 'lost_files', 'affordable'}:
+    for name in METHODS | {'release', 'lost_files', 'affordable', 'wait_until_writable'}:
         guarded = _guarded_read if name in READS else _guarded
         setattr(engine, name, guarded(getattr(engine, name)))
     return engine

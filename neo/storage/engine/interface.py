@@ -126,6 +126,9 @@ class Engine(ABC):
         read the last commit from the Engine `committed`."""
         return False
 
+    def wait_until_writable(self) -> None:
+        """Meet a lock or a read-only server as a write would, without changing anything."""
+
     def _points_to_deletion(self, oid, tid, data_tid):
         """Return whether the missing target of this undo was a deletion, rather than lost data."""
         pack = self.unmarked_pack

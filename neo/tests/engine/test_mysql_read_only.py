@@ -104,6 +104,15 @@ def test_an_idle_engine_notices_it_and_postpones_its_reserve(site: Site) -> None
     assert site.engine._space._size
 
 
+@pytest.mark.parametrize('has_ended', [False, True])
+def test_an_idle_engine_waits_on_request(site: Site, has_ended: bool) -> None:
+    site.server.set_read_only(True)
+    site.engine.space()
+    site.server.set_read_only(not has_ended)
+    site.engine.wait_until_writable()
+    assert site.seen == ([] if has_ended else [1]) and not site.engine.is_read_only
+
+
 def test_a_probe_is_postponed(site: Site) -> None:
     site.server.set_read_only(True)
     engine = site.engine

@@ -9,8 +9,8 @@ import pytest
 from ...cluster.nodes import events
 from ...cluster.nodes.turn import carry_out
 from ...protocol import limits
-from ...protocol.packets import (ConditionChanged, ConfirmTerm, DatabaseLocked, Identify, Load,
-                                 Lock, MeasureDelay, Store, Vote)
+from ...protocol.packets import (Abort, ConditionChanged, ConfirmTerm, DatabaseLocked, Error,
+                                 Identify, Load, Lock, MeasureDelay, Store, Vote)
 from ...protocol.types import MAX_ID, Cell, CellState, ErrorCode, Severity
 from ...protocol.versions import NEO_2_6
 from ...simulation.engine.memory import MemoryEngine
@@ -205,3 +205,59 @@ def test_a_long_wait_refuses_only_the_writes_to_a_read_only_server(script: Any,
         script.act()
     assert (type(script.b.answer_to(store)) is Store.Answer) != is_read_only
     assert script.m.answer_to(probe)
+
+
+@pytest.mark.long
+def test_refused_commits_leave_nothing_to_hold_back(script: Any) -> None:
+    script.engine.is_read_only = True
+    script.b.store(TTID + 1, record(2, 100))
+    with locked(script) as stand_in:
+        script.now += CRITICAL_AFTER
+        script.b.say(Vote(TTID + 2, [record(3)], (), (3,), [metadata(3)], (TTID,)))
+        refused = range(TTID + 10, TTID + 10 + MOST_EVENTS)
+        script.step(*[events.Received(script.b.connection, Abort((ttid,)), 0) for ttid in refused])
+        assert stand_in.serves
+        script.b.abort(TTID + 1)
+        script.b.abort(TTID + 2)
+    assert list(script.node.transactions.by_ttid) == [TTID + 9]
+
+
+class ReadOnlyServer(MemoryEngine):
+    """Calls `wait()` where an engine meets a read-only server before its commit."""
+
+    wait: Callable[[], None]
+
+    def wait_until_writable(self) -> None:
+        self.wait()
+
+    def promise(self, *args: Any) -> bool:
+        self.wait()
+        return bool(super().promise(*args))
+
+
+@pytest.mark.parametrize('is_known', [True, False], ids=['before the vote', 'within the vote'])
+def test_a_vote_meets_a_read_only_server(is_known: bool) -> None:
+    script: Any = Script(ReadOnlyServer())
+    script.serve()
+    client = script.client()
+    node, stand_in = script.node, script.node.stand_in
+    stand_in.watch_requests()
+    script.engine.is_read_only = is_known
+    held: list[Any] = []
+
+    def wait() -> None:
+        script.engine.is_read_only = True
+        stand_in.begin(script.now, script.engine)
+        script.node = stand_in
+        script.now += CRITICAL_AFTER
+        stand_in.report(script.now)
+        client.abort(TTID)
+        script.node = node
+        held.extend(stand_in.end(script.now))
+        stand_in.end_request()
+
+    script.engine.wait = wait
+    answer = client.answer_to(client.vote(TTID, record(1)))
+    assert type(answer) is (Error if is_known else Vote.Answer)
+    script.step(*held)
+    assert script.nothing_left() and not node.peers[client.connection].unanswered

@@ -23,7 +23,7 @@ from ..sql import schema
 from ..sql.sql import SqlEngine
 from . import half_loaded, mysql_probe, mysql_snapshots, mysql_space
 from .mysql_dialect import COMMENT, MysqlDialect
-from .mysql_locks import Retry, refuses_writes
+from .mysql_locks import TRY_LOCK, Retry, refuses_writes
 from .mysql_server import (IMPATIENT, LOCK_TIMEOUT, PART, ROWS, Server, describe, is_read_only,
                            parse)
 from .mysql_settings import check_kind, check_settings
@@ -134,6 +134,11 @@ class MysqlEngine(SqlEngine):
         self._server.execute(IMPATIENT)
         self._server.on_locked = partial(self._outlast_lock, wait)
         return True
+
+    def wait_until_writable(self) -> None:
+        server = self._server
+        server.execute(TRY_LOCK[server.kind] % ', '.join(schema.TABLES))
+        server.is_read_only = False
 
     def _outlast_lock(self, wait, last):
         server = self._server
