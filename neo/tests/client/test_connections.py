@@ -275,6 +275,11 @@ def test_a_primary_with_an_earlier_state_is_told_so(term, last_tid):
     master.hears(RefusePrimary)
     c.wait(6)
     assert 'restored to an earlier point' in str(sync.error) and 'firewall' not in str(sync.error)
+    c.welcome(last_tid=5)
+    c.master.breaks()
+    sync = c.do('sync')
+    c.wait(7)
+    assert 'firewall' in str(sync.error) and 'restored' not in str(sync.error)
 
 
 @pytest.mark.parametrize('fields, message', [

@@ -10,14 +10,14 @@ from ...protocol.types import MAX_ID
 from ...storage.engine.interface import EngineError
 from ...storage.engine.mysql import mysql, mysql_space
 from ...storage.engine.mysql.mysql import MysqlEngine
-from ...storage.engine.mysql.mysql_server import DRIVERS, WAITING
+from ...storage.engine.mysql.mysql_server import DRIVERS, WAITING, Server, is_read_only
 from ..servers.mariadb import MariaDB
 from .samples import add, record
 
 
 @pytest.fixture(scope='module')
 def server() -> Iterator[MariaDB]:
-    with MariaDB('--skip-log-bin') as server:
+    with MariaDB('--skip-log-bin', '--secure-file-priv=/usr') as server:
         yield server
 
 
@@ -111,6 +111,20 @@ def test_an_idle_engine_waits_on_request(site: Site, has_ended: bool) -> None:
     site.server.set_read_only(not has_ended)
     site.engine.wait_until_writable()
     assert site.seen == ([] if has_ended else [1]) and not site.engine.is_read_only
+
+
+@pytest.mark.parametrize('driver', DRIVERS)
+@pytest.mark.parametrize('statement, code, expected', [
+    # MariaDB does not raise the errors of Aurora's readers and of MySQL's schemas by itself.
+    ("SIGNAL SQLSTATE 'HY000' SET MYSQL_ERRNO = 1836", 1836, True),
+    ("SIGNAL SQLSTATE 'HY000' SET MYSQL_ERRNO = 3989", 3989, True),
+    ("SELECT 1 INTO OUTFILE '/nowhere/out'", 1290, False)])
+def test_which_errors_mean_read_only(server: MariaDB, driver: str, statement: str, code: int,
+                                     expected: bool) -> None:
+    with closing(Server(mysql.parse(server.new_database() + '?driver=' + driver))) as connection:
+        with pytest.raises(connection.Error) as caught:
+            connection.execute(statement)
+        assert caught.value.args[0] == code and is_read_only(caught.value) == expected
 
 
 def test_a_probe_is_postponed(site: Site) -> None:
