@@ -61,10 +61,12 @@ class Space:
         self.without: dict[int, None] = {}      # ttids that continue without this storage
 
     def promise(self, ttid: int, size: int, records: Sequence[Record],
-                transactions: Sequence[Metadata] = ()) -> None:
+                transactions: Sequence[Metadata] = (), has_voted: bool = False) -> None:
         """Reserve space for these records and metadata of `size` bytes, or raise Refused."""
+        # After a vote, another database may have committed its part.
+        may_use_reserve = has_voted or _is_of_a_pack(records, transactions)
         if not self._node.engine.promise(ttid, size, len(records) + len(transactions),
-                                         _is_of_a_pack(records, transactions), records):
+                                         may_use_reserve, records):
             txn = self._transactions.by_ttid.get(ttid)
             oids = [*[record.oid for record in records], *(txn.writes if txn is not None else ())]
             placement = self._node.placement

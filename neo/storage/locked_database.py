@@ -22,6 +22,7 @@ from ..protocol.packets import (Abort, AddTail, ClusterStateChanged, ConfirmTerm
                                 ObjectHistory, Ping, Reserve, Store, TellActivity, TellVitals,
                                 Unlock, Vote)
 from ..protocol.types import ClusterState, ErrorCode, NodeKind, Severity
+from ..protocol.versions import NEO_2_8
 from .commit.transaction import may_be_successor
 from .commit.transactions import Transactions
 from .conditions import Conditions
@@ -72,9 +73,11 @@ class StandIn:
         self._bytes = 0
         self._report_at = 0.0
         self._critical_at = inf
+        self._is_refusing = False       # at the last `report`
         self._request: Request | None = None    # of a client, while it is being handled
         self._has_taken_request = False
         self._named: set[int] = set()           # the ttids and reservations of the held packets
+        self._revoting: dict[int, Peer] = {}    # by connection: their repeated votes are held
         self._deferred: deque[Callable[[], None]] = deque()
         self._engine: Engine = node.engine
         self._batch = events.Batch()    # of the interrupted turn
@@ -166,11 +169,27 @@ class StandIn:
         node = self._node
         node.now = now
         self._report_cause()
-        if self._refuses_writes():
+        was_refusing = self._is_refusing
+        self._is_refusing = self._refuses_writes()
+        if self._is_refusing and not was_refusing:
             self._refuse_held_writes()
         if now >= self._report_at:
             self._report_at = now + limits.DATABASE_LOCK_REPORT
             node.send(node.master, DatabaseLocked())
+            self._remind_revoting()
+
+    def _remind_revoting(self) -> None:
+        """Keep repeated votes waiting: they give up soon if they seem to wait for object locks."""
+        for peer in self._revoting.values():
+            if peer.version >= NEO_2_8:
+                self._node.send(peer, DatabaseLocked())
+            elif self._is_refusing and self.serves:
+                # An older client waits only for a cluster that is down.  That is the lesser harm:
+                # its commit may have finished in another database.
+                connection = self._node.master.connection
+                self._node.batch.effects.append(events.Close(connection))
+                self._fall_silent('%s is too old to wait with a repeated vote' % peer.id)
+                self._hold(events.Closed(connection, 'the database server is read-only'))
 
     def _report_cause(self) -> None:
         """The cause may change during a wait."""
@@ -187,8 +206,6 @@ class StandIn:
         return bool(self._node.engine.is_read_only and self._node.now >= self._critical_at)
 
     def _refuse_held_writes(self) -> None:
-        if not self._bytes:
-            return
         held = self._held
         self._held = []
         self._bytes = 0
@@ -207,6 +224,8 @@ class StandIn:
             return False
         if may_be_successor(peer.data, event.packet):
             return False                # it has voted before: another database may have committed
+        if type(event.packet) is Store and peer.version < NEO_2_8:
+            return False                # only its vote will show that
         self._node.send(peer, Error(ErrorCode.FULL, read_only_server().text), event.request_id)
         return True
 
@@ -225,6 +244,8 @@ class StandIn:
         self._held = []
         self._bytes = 0
         self._named = set()
+        self._revoting = {}
+        self._is_refusing = False
         return held
 
     def end_request(self) -> None:
@@ -290,6 +311,8 @@ class StandIn:
                 return
             self._bytes += _size(packet)
             self._named.add(packet.ttid)
+            if type(packet) is Vote and packet.formers:
+                self._revoting[peer.connection] = peer
         elif type(packet) in (Reserve, AddTail):
             self._named.add(packet.number)
         elif type(packet) is Abort and self._ends_nothing(peer, packet):
@@ -322,6 +345,8 @@ class StandIn:
 
     def _hold(self, event: Any) -> None:
         self._held.append(event)
+        if type(event) is events.Closed:
+            self._revoting.pop(event.connection, None)
         if not self.serves:
             return
         if type(event) is events.Closed and event.connection == self._node.master.connection:

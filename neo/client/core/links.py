@@ -24,7 +24,7 @@ class Link(Context):
 
     __slots__ = ('id', 'name', 'address', 'running', 'connecting', 'peer', 'session', 'back_off',
                  'trouble', 'aborted', 'late', 'readers', 'topology', 'same_host', 'nearness',
-                 'stalls', 'is_awaited')
+                 'stalls', 'is_awaited', 'locked_until')
 
     def __init__(self, info):
         self.id, self.name, self.address = info.id, info.name, info.address
@@ -37,6 +37,7 @@ class Link(Context):
         self.aborted = deque()          # (when, ttid): lately, on this connection
         self.late = False               # it keeps others waiting who do not need it
         self.is_awaited = False         # as in its NodeInfo
+        self.locked_until = 0.0         # its database counts as locked or read-only until then
         self.readers = None             # as in its answer to Identify
         self.topology = ''
         self.same_host = False          # its address is one of the client's machine

@@ -123,8 +123,8 @@ class Transaction:
 
 
 def may_be_successor(client: Any, packet: Store | Vote) -> bool:
-    """A stop and a read-only server let voted transactions finish, even those that must be begun
-    again.  Only a vote names its predecessors."""
+    """A stop, a full disk and a read-only server let voted transactions finish, even those that
+    must be begun again.  Before NEO 2.8, only a vote says that it has predecessors."""
     if type(packet) is Vote:
         return bool(packet.formers)
-    return any(txn.state is RESERVED for txn in client.transactions.values())
+    return packet.is_repeated or any(txn.state is RESERVED for txn in client.transactions.values())

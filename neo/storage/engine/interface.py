@@ -128,6 +128,7 @@ class Engine(ABC):
 
     def wait_until_writable(self) -> None:
         """Meet a lock or a read-only server as a write would, without changing anything."""
+        return None
 
     def _points_to_deletion(self, oid, tid, data_tid):
         """Return whether the missing target of this undo was a deletion, rather than lost data."""
@@ -205,7 +206,7 @@ class Engine(ABC):
     def promise(self, ttid, size, count, frees=False, records=()):
         """Keep space for `count` more records of a transaction, with `size` bytes of data, until it
         is locked or forgotten: its lock does not meet a full disk.  False: there is not enough.
-        What `frees` space in the end may have a part of the reserve.
+        With `frees`, as for a pack or a repeated vote, it may have a part of the reserve.
         The large values among `records` also need space on any volume."""
 
     def affordable(self, amount: int) -> int:

@@ -8,14 +8,14 @@ from neo.client.commit.procedure import Commit
 from neo.client.commit.retry import BeginAgain
 from neo.client.commit.states import VOTED
 from neo.client.encoding.compression import uncompressed
-from neo.client.exception import PrimaryLost, StoreAgain, TransactionFailed
+from neo.client.exception import ClusterUnavailable, PrimaryLost, StoreAgain, TransactionFailed
 from neo.protocol import limits
-from neo.protocol.packets import (Abort, Conflict, Finish, HoldFinish, TableTaken, UndosTaken, Vote,
-                                  WhatBecameOf)
+from neo.protocol.packets import (Abort, Conflict, DatabaseLocked, Finish, HoldFinish, Store,
+                                  TableTaken, UndosTaken, Vote, WhatBecameOf)
 from neo.protocol.types import CHUNKS, ErrorCode, ObjectSerial
 from neo.simulation.access import SimulatedAccess
 
-from .conversation import METADATA, Conversation, record
+from .conversation import BIG, METADATA, Conversation, only_hears, record
 
 OTHER_HISTORY = b'o' * 16
 
@@ -84,6 +84,30 @@ def test_what_was_only_checked_is_compared_anew() -> None:
     assert [(it.oid, it.base) for it in stored.records] == [(CHUNKS + 5, 0), (1, 3)]
     storage.says(Conflict(transaction.ttid, 0, (ObjectSerial(3, 7),)))
     assert vote.result == [(3, 4, 7, True)]
+
+
+@pytest.mark.parametrize('lasts', [False, True])
+def test_a_repeated_vote_waits_for_a_locked_database(lasts: bool) -> None:
+    c = Conversation()
+    previous = open_one(c, c.up()[0])
+    lose(c)
+    c.gives_ids()
+    storage = c.meet('S1')
+    transaction = c.do('attempt', BeginAgain(previous)).result
+    c.do('store', transaction, record(1, 3, BIG))
+    storage.hears(Store, is_repeated=True)
+    vote = c.do('vote', transaction, METADATA)
+    interval = int(limits.DATABASE_LOCK_REPORT)
+    for _ in range(0, int(limits.OUTCOME_TIMEOUT) - 60, interval):
+        storage.says(DatabaseLocked())
+        only_hears(c, storage, seconds=interval)
+    assert not vote.done
+    for _ in range(0, 70, interval):
+        if lasts:
+            storage.says(DatabaseLocked())
+        only_hears(c, storage, seconds=interval)
+    assert type(vote.error) is (ClusterUnavailable if lasts else TransactionFailed)
+    assert ('locked or read-only' in str(vote.error)) == lasts
 
 
 def test_no_finish_is_sent_to_a_primary_that_ends() -> None:

@@ -61,6 +61,13 @@ def test_the_last_copy_refuses(script: Any) -> None:
     assert script.m.hears(DiskFull)
 
 
+def test_a_repeated_vote_may_use_the_reserve(script: Any) -> None:
+    """Another database may have committed its part."""
+    big = record(1, data=BIG), record(2, data=BIG)
+    assert type(script.a.ask(Store(TTID + 1, big[:1], (), True))) is Store.Answer
+    assert type(script.a.ask(Vote(TTID + 1, big[1:], (), (1, 2), (), (TTID,)))) is Vote.Answer
+
+
 def test_it_was_full_when_the_other_copy_was_left_behind(script: Any) -> None:
     """Both had refused the same: what is said is what holds for the last copy."""
     script.a.ask(Store(TTID, (record(1, data=BIG),), ()))

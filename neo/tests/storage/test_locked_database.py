@@ -12,7 +12,7 @@ from ...protocol import limits
 from ...protocol.packets import (Abort, ConditionChanged, ConfirmTerm, DatabaseLocked, Error,
                                  Identify, Load, Lock, MeasureDelay, Store, Vote)
 from ...protocol.types import MAX_ID, Cell, CellState, ErrorCode, Severity
-from ...protocol.versions import NEO_2_6
+from ...protocol.versions import NEO_2_6, NEO_2_7
 from ...simulation.engine.memory import MemoryEngine
 from ...storage.locked_database import CRITICAL_AFTER, MOST_BYTES, MOST_EVENTS
 from .script import ROWS, TTID, Script, metadata, record, table
@@ -187,11 +187,31 @@ def test_a_repeated_vote_waits_for_a_read_only_server(script: Any) -> None:
     script.engine.is_read_only = True
     with locked(script) as stand_in:
         script.now += CRITICAL_AFTER
+        store = script.b.say(Store(TTID + 2, [record(3)], (), True))
         vote = script.b.say(Vote(TTID + 2, [record(2, 100)], (), (2,), [metadata(2)], (TTID + 1,)))
         stand_in.report(script.now)
         script.act()
-        assert not script.b.answer_to(vote)
+        assert not script.b.answer_to(vote) and not script.b.answer_to(store)
+        assert script.b.hears(DatabaseLocked) and script.m.open
     assert type(script.b.answer_to(vote)) is Vote.Answer
+
+
+def test_a_repeated_vote_of_an_older_client_stops_the_cluster(script: Any) -> None:
+    script.step(events.Speaks(script.b.connection, NEO_2_7))
+    script.engine.is_read_only = True
+    stand_in = script.node.stand_in
+    stand_in.begin(script.now, script.engine)
+    node = script.node
+    script.node = stand_in
+    script.now += CRITICAL_AFTER
+    script.b.say(Store(TTID + 2, [record(3)], ()))
+    script.b.say(Vote(TTID + 2, [], (), (3,), [metadata(3)], (TTID + 1,)))
+    stand_in.report(script.now)
+    script.act()
+    assert script.b.quiet() and not script.m.open and not stand_in.serves
+    script.node = node
+    script.step(*stand_in.end(script.now))
+    assert node.master is None
 
 
 @pytest.mark.parametrize('is_read_only', [False, True])
