@@ -5,6 +5,7 @@ from collections.abc import Collection
 
 from ..cluster.nodes.node import Peer
 from ..protocol.types import ClusterState, NodeKind
+from .leading.candidate import Interrupted
 from .serving import commands
 from .serving.parts import MasterWithServing
 
@@ -13,7 +14,8 @@ def lost(master: MasterWithServing, peer: Peer, reason: str) -> None:
     members, serving = master.members, master.serving
     # All storages leave when the term ends.  Nobody waits for a peer master that restarts.
     is_serving = master.phase == ClusterState.RUNNING and not master.hand_over.begun
-    master.delays.lost(peer, counts=is_serving and peer.kind == NodeKind.STORAGE)
+    is_fault = is_serving and not master.candidate.resumes      # such a term ends in this way
+    master.delays.lost(peer, counts=is_fault and peer.kind == NodeKind.STORAGE)
     if peer.kind == NodeKind.MASTER:
         if not master.links.lost(peer, reason):
             return
@@ -61,6 +63,9 @@ def leave_behind(master: MasterWithServing, peer: Peer) -> None:
     name = master.members.describe(peer.id)
     cells = master.tables.newest.cells_of([peer.id])
     if not can_leave_behind(master, peer):
+        if master.serving is not None:
+            master.candidate.interrupted = Interrupted(
+                master.tables.in_force.key, master.serving.transactions.next_ttid)
         master.begin_again('another master takes over' if master.hand_over.has_successor
                            else '%s is gone' % name)
     elif cells:

@@ -503,6 +503,10 @@ class Master(MasterWithServing):
         members, tables = self.members, self.tables
         self.serving = serving = Serving(self, last_told, last_given, next_oid,
                                          commit_handlers.finish, commands.add)
+        interrupted = self.candidate.interrupted
+        if interrupted is not None and self.candidate.resumes:
+            serving.transactions.next_ttid = interrupted.next_ttid      # none is given twice
+        self.candidate.interrupted = None
         serving.awaited_restore.review()
         serving.finished_restores.forget_uncommitted()
         self.status.change(RUNNING)

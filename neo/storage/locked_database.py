@@ -23,10 +23,12 @@ from ..protocol.packets import (Abort, AddTail, ClusterStateChanged, ConfirmTerm
                                 Unlock, Vote)
 from ..protocol.types import ClusterState, ErrorCode, NodeKind, Severity
 from ..protocol.versions import NEO_2_8
+from .commit.leases import Leases
 from .commit.transaction import may_be_successor
 from .commit.transactions import Transactions
 from .conditions import Conditions
 from .engine.interface import Engine
+from .full_disk import Space
 from .readers.shared import Admitted, Left
 
 DEFERRED = 'deferred'           # timer: the next call that had to wait for the database
@@ -64,8 +66,11 @@ class StandIn:
     decides_late = True
 
     def __init__(self, node: Any, transactions: Transactions, conditions: Conditions,
-                 unpark: Callable[[int], None], admit: Callable[[Any], None]) -> None:
+                 leases: Leases, space: Space, unpark: Callable[[int], None],
+                 admit: Callable[[Any], None]) -> None:
         self._node, self._transactions, self._conditions = node, transactions, conditions
+        self._leases = leases
+        self._space = space
         self._unpark, self._admit = unpark, admit
         self.committing: events.Batch | None = None     # while it waits for the engine's commit
         self.serves = False             # else it must not be driven, and the storage is silent
@@ -324,8 +329,8 @@ class StandIn:
         # Before that time, a tail may still be there.
         if peer is None or peer.kind != NodeKind.CLIENT or node.now < self._critical_at:
             return False
-        leases = node.leases.by_client.get(peer.data, ())
-        known = self._named, self._transactions.by_ttid, leases, node.space.without
+        leases = self._leases.by_client.get(peer.data, ())
+        known = self._named, self._transactions.by_ttid, leases, self._space.without
         return not any(ttid in ttids for ttid in abort.ttids for ttids in known)
 
     def _preview(self, packet: Any) -> None:

@@ -115,7 +115,8 @@ class Storage(activity.Measured, serve_pruning.Pruned, digests.Checked, Queried,
             scanned=lambda: self.throttle.seconds + self.scans.seconds)
         self.orderly_stop = orderly_stop.OrderlyStop(self)
 
-        self.stand_in = StandIn(self, transactions, conditions, admit=self._admit,
+        self.stand_in = StandIn(self, transactions, conditions, self.leases, self.space,
+                                admit=self._admit,
                                 unpark=lambda ttid: serve_clients.unpark(self, ttid))
 
         self._timers = {

@@ -1,5 +1,6 @@
 """What a storage does for its primary: obey a term, keep tables, settle, lock and unlock."""
 import logging
+from typing import Any
 
 from ..cluster.balancing.change_text import changes_text
 from ..cluster.ids import LETTERS, tid_text, without_chunks
@@ -85,8 +86,14 @@ def confirm_term(node, peer, packet, request_id):
 @handles(RequestTerm, sender=MASTER)
 def request_term(node, peer, packet, request_id):
     state = node.state
+    # After a restart only: the votes that a storage still holds need a new term to be reserved.
+    resumes = node.engine.is_read_only and not node.belonged and (
+        (packet.resumable, packet.candidate) == (state.term, state.candidate))
+    if resumes:
+        packet = RequestTerm(state.term, state.candidate)
     granted = grants_term(packet, state.term, state.candidate)
     if granted:
+        node.is_resumed = resumes
         node.stop_serving('term %d begins' % packet.term)
         state.put(term=packet.term, candidate=packet.candidate)
         node.obey(peer, packet.term)
@@ -134,8 +141,10 @@ def write_table(node, peer, packet, request_id):
     if len(table.rows) != packet.partitions or not packet.partitions:
         raise Refused(ErrorCode.REFUSED, 'the table has %d partitions instead of %d'
                       % (len(table.rows), packet.partitions))
-    state.put(cluster_id=packet.cluster_id, id=node.id, partitions=packet.partitions, table=table,
-              members=packet.members)
+    # A resumed term repeats the stored table.  The next term will store new names and addresses.
+    if not (node.is_resumed and key == state.table_key):
+        state.put(cluster_id=packet.cluster_id, id=node.id, partitions=packet.partitions,
+                  table=table, members=packet.members)
     node.written[key] = packet
     node.cells.table_written(table)
     node.masters.elected()
@@ -148,7 +157,9 @@ def write_table(node, peer, packet, request_id):
 def table_in_force(node, peer, packet, request_id):
     obeyed(node, peer)
     written = node.written
-    if packet.key in written:
+    if packet.key in written and node.is_resumed:
+        node.use_table(PartitionTable.unpack(written[packet.key].table))
+    elif packet.key in written:
         # Tables come in force one after another: so those before it were, though nobody has said
         # so here.  What they have taken away, and this one gives back, was written without us.
         for key in sorted(key for key in written if key <= packet.key):
@@ -325,6 +336,8 @@ def cluster_state_changed(node, peer, packet, request_id):
             # The primary that had to say so was lost, or could not reach this storage.
             node.stop()
             node.exit(0, 'it was dropped from the cluster')
+        elif node.is_resumed:
+            serve_reads(node, peer)
         elif node.phase != RUNNING:
             node.transactions.drop_kept()
             node.reservations.term_begins()
@@ -350,6 +363,15 @@ def cluster_state_changed(node, peer, packet, request_id):
     else:
         node.masters.doubt()
         node.stop_serving(packet.reason or 'the cluster is not running')
+
+
+def serve_reads(node: Any, master: Peer) -> None:
+    """Let the stand-in serve a resumed term.  Whatever it holds back is dropped with the
+    connections: the primary has forgotten what it ordered earlier in this term."""
+    node.phase = RUNNING
+    serve_clients.admit_waiting(node)
+    node.engine.wait_until_writable()
+    node.part(master, 'the database is writable, so a new term can begin')
 
 
 @handles(Drain, sender=MASTER, phase=RUNNING)

@@ -1,11 +1,12 @@
 """This master requests a term: a node that promises it accepts no other master as primary
 (docs/design/masters.md)."""
+from typing import NamedTuple
 
 from ...cluster.nodes.context import Context
 from ...cluster.nodes.node import Node, Peer
 from ...protocol import limits
 from ...protocol.packets import Error, RequestTerm
-from ...protocol.types import MAX_TERM, MOST_TERMS_AHEAD, ClusterState
+from ...protocol.types import MAX_TERM, MOST_TERMS_AHEAD, ClusterState, TableKey
 from ..members import Members
 from ..status import PRIMARY
 from ..tables import Tables
@@ -19,14 +20,22 @@ PATIENCE = 'patience'           # timer: the campaign times out
 class Ballot(Context):
     """The request for one term; the context of its RequestTerm."""
 
-    __slots__ = 'asked', 'until'
+    __slots__ = 'asked', 'until', 'is_resumed'
 
     def __init__(self) -> None:
         self.asked = False                  # has any voter been asked?
         self.until: float | None = None     # deadline for absent storages; None: no deadline
+        self.is_resumed = False             # the interrupted term was granted instead
 
     def refused(self, node: Node, peer: Peer, error: Error) -> None:
         node.drop(peer, 'it refuses to promise a term: %s' % error.message)
+
+
+class Interrupted(NamedTuple):
+    """Where this master's term stood when it lost a storage that it needed."""
+
+    table: TableKey
+    next_ttid: int
 
 
 class Candidate:
@@ -37,6 +46,7 @@ class Candidate:
         self._tables, self._voter = tables, voter
         self.term = 0                           # the last one that it has asked for
         self.ballot: Ballot | None = None       # None: before the next attempt
+        self.interrupted: Interrupted | None = None     # until this master serves again
         self._before = state.term, state.candidate      # the promise before its own campaigns
         self._delay = limits.STAND_DELAY
         self.earliest = 0.0                     # when the next attempt may begin
@@ -88,11 +98,30 @@ class Candidate:
     def _ask(self, peer: Peer) -> None:
         assert self.ballot is not None
         self.ballot.asked = True
-        self._node.ask(peer, RequestTerm(self.term, self._state.identity), self.ballot)
+        request = RequestTerm(self.term, self._state.identity, self.resumable(peer))
+        self._node.ask(peer, request, self.ballot)
+
+    def resumable(self, peer: Peer) -> int:
+        """Return the term in which this storage may serve reads without a new promise, or 0
+        (docs/design/databases.md, "A locked database")."""
+        table, members = self._tables.newest, self._members
+        if self.interrupted is None or table is None or table.key != self.interrupted.table:
+            return 0
+        # Any other node may have promised a later term, or have commits in doubt.
+        if members.fellows or {*members.storages, *table.storages()} != {peer.id}:
+            return 0
+        return self.interrupted.table.term
+
+    @property
+    def resumes(self) -> bool:
+        """Return whether the current term is an interrupted one, which serves only reads."""
+        return self.ballot is not None and self.ballot.is_resumed
 
     def ask_late(self, peer: Peer) -> bool:
         """Request the term from a late voter.  Return False if it has promised this term or a later
         one."""
+        if self.resumes and self._node.phase == RECOVERING:
+            return False                # it would take that term for one in which it may write
         # If no voter was asked yet, a promise of this very term went to another master.
         taken = peer.data.term + (self.ballot is not None and not self.ballot.asked)
         if taken > self.term and self._node.phase == RECOVERING:

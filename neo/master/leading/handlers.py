@@ -29,6 +29,14 @@ def promised(master: MasterWithServing, peer: Peer, answer: RequestTerm.Answer,
     if ballot is not master.candidate.ballot:
         return                          # another term has been asked for meanwhile
     data, term = peer.data, answer.promised
+    if answer.granted and term < master.term:
+        if not term or term != master.candidate.resumable(peer):
+            master.drop(peer, 'it has granted only term %d' % term)
+            return
+        master.log('the database server of %s is read-only: resuming term %d for reads', peer.id,
+                   term)
+        master.candidate.term = term
+        ballot.is_resumed = True
     if answer.granted:
         data.grant = answer
         if peer.kind == STORAGE:

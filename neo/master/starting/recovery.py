@@ -109,8 +109,9 @@ class Recovery:
             behind, missing = in_doubt.compare(table, states, self._acknowledged.in_timeline_of(
                 table, self._tables.history_of(table)))
             if not missing:
-                self._tables.write(members.fellows.first_of_term(table.rewritten(term)),
-                                   lambda: self._verification.begin(absent, behind, states))
+                if not self._candidate.resumes:
+                    table = members.fellows.first_of_term(table.rewritten(term))
+                self._tables.write(table, lambda: self._verification.begin(absent, behind, states))
                 return
             what = missing_text(members, missing)
         self._orders.wait_for(what)

@@ -71,12 +71,16 @@ def test_a_start(server: MariaDB) -> None:
         db = ZODB.DB(cluster.client())
         edit(db)
         server.set_read_only(True, for_everybody=True)
-        storage.kill()
-        storage.start()
+        for _ in range(2):
+            storage.kill()
+            storage.start()
+            assert count(cluster) == 1
         wait_for(lambda: READ_ONLY in status(cluster), 'the cause')
         server.set_read_only(False)
+        cluster.wait_log(storage, 'serving', 2)
         edit(db)
         assert count(cluster) == 2
+        wait_for(lambda: READ_ONLY not in status(cluster), 'the end of the problem')
 
 
 @pytest.mark.release

@@ -9,13 +9,14 @@ import pytest
 from ...cluster.nodes import events
 from ...cluster.nodes.turn import carry_out
 from ...protocol import limits
-from ...protocol.packets import (Abort, ConditionChanged, ConfirmTerm, DatabaseLocked, Error,
-                                 Identify, Load, Lock, MeasureDelay, Store, Vote)
-from ...protocol.types import MAX_ID, Cell, CellState, ErrorCode, Severity
+from ...protocol.packets import (Abort, ClusterStateChanged, ConditionChanged, ConfirmTerm,
+                                 DatabaseLocked, Error, Identify, Load, Lock, MeasureDelay,
+                                 RequestTerm, Settle, Store, Vote)
+from ...protocol.types import MAX_ID, Cell, CellState, ClusterState, ErrorCode, Severity
 from ...protocol.versions import NEO_2_6, NEO_2_7
 from ...simulation.engine.memory import MemoryEngine
 from ...storage.locked_database import CRITICAL_AFTER, MOST_BYTES, MOST_EVENTS
-from .script import ROWS, TTID, Script, metadata, record, table
+from .script import CANDIDATE, ROWS, TTID, Script, metadata, record, table
 
 
 @contextmanager
@@ -281,3 +282,23 @@ def test_a_vote_meets_a_read_only_server(is_known: bool) -> None:
     assert type(answer) is (Error if is_known else Vote.Answer)
     script.step(*held)
     assert script.nothing_left() and not node.peers[client.connection].unanswered
+
+
+@pytest.mark.parametrize('obstacle', [None, 'writable', 'another master', 'another term'])
+def test_a_term_is_resumed_only_for_reads(obstacle: str | None) -> None:
+    script: Any = Script(ReadOnlyServer())
+    script.serve()
+    script.crash()
+    script.engine.is_read_only = obstacle != 'writable'
+    master = script.join()
+    candidate = b'o' * 16 if obstacle == 'another master' else CANDIDATE
+    answer = master.ask(RequestTerm(3, candidate, 2 if obstacle == 'another term' else 1))
+    assert answer.granted and answer.promised == (3 if obstacle else 1)
+    if obstacle:
+        return
+    script.write_table(master, table())
+    master.ask(Settle(()))
+    waits = []
+    script.engine.wait = lambda: waits.append((script.node.phase, script.engine.changed))
+    master.say(ClusterStateChanged(ClusterState.RUNNING, ''))
+    assert waits == [(ClusterState.RUNNING, False)] and not master.open

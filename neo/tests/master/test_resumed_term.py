@@ -1,0 +1,72 @@
+"""The only storage returns on a read-only server, and cannot promise a new term."""
+from typing import Any
+
+import pytest
+
+from ...protocol.packets import RequestTerm, Settle
+from ...protocol.types import ClusterState, Copies, RowTid
+from .conversation import begin, grant, running, write
+
+
+def restart(talk: Any, storage: Any) -> Any:
+    storage.leave()
+    talk.wait(1)
+    cluster = talk.node.cluster
+    return talk.storage(identity=storage.identity, id=storage.id, cluster_id=cluster.id,
+                        history=cluster.history, term=1)
+
+
+def resume(storage: Any) -> Any:
+    """Grant term 1 again, with the table that the master knows, which is returned."""
+    node = storage.driven.node
+    table = node.tables.newest.pack()
+    request, request_id = storage.last(RequestTerm)
+    assert request.term > request.resumable == 1
+    has = table, table, node.members.written(), 0, 0, (), (), node.now, node.cluster.history
+    storage.say(RequestTerm.Answer(True, 1, *has, Copies(0, (), ())), request_id)
+    return table
+
+
+def test_the_term_continues_with_its_table_and_ttids() -> None:
+    talk, (storage,) = running()
+    ttids = [begin(talk.client())]
+    for _ in range(2):
+        storage = restart(talk, storage)
+        table = resume(storage)
+        assert write(storage).table == table
+        storage.reply(Settle, 0)
+        client = talk.client()
+        assert client.welcome.term == 1
+        ttids.append(begin(client))
+    assert ttids == sorted(set(ttids))
+    storage = restart(talk, storage)
+    grant(storage, table, history=talk.node.cluster.history)
+    assert write(storage).table.term > 1
+
+
+def test_a_database_that_lags_is_not_served() -> None:
+    talk, (storage,) = running()
+    talk.node.acknowledged.learn(talk.node.tables.history, [RowTid(0, 100)])
+    storage = restart(talk, storage)
+    resume(storage)
+    assert talk.node.phase == ClusterState.RECOVERING and 'back in time' in talk.node.reason
+    # It may be writable by now, and must not commit in the old term.
+    request, _ = restart(talk, storage).last(RequestTerm)
+    assert request.term > 1
+
+
+@pytest.mark.parametrize('has_left', [False, True])
+def test_not_with_a_second_storage(has_left: bool) -> None:
+    talk, (first, second) = running(2)
+    if has_left:
+        second.leave()
+    request, _ = restart(talk, first).last(RequestTerm)
+    assert not request.resumable
+
+
+def test_not_if_a_storage_has_joined_since_the_request() -> None:
+    talk, (storage,) = running()
+    storage = restart(talk, storage)
+    grant(talk.storage())
+    resume(storage)
+    assert not storage.open and talk.node.term > 1
