@@ -346,8 +346,9 @@ class MysqlEngine(SqlEngine):
         is_set, = server.execute('SELECT @@read_only').fetchone()
         if not self._changed:
             server.writes.clear()
-            # The setting does not bind an administrator's account.
-            server.is_read_only = is_set not in (0, 'OFF') and refuses_writes(server, schema.TABLES)
+            # The setting does not bind an administrator's account, and is not the only cause.
+            if server.is_read_only or is_set not in (0, 'OFF'):
+                server.is_read_only = refuses_writes(server, schema.TABLES)
         self._space.maintain()
         if self._failed:                # in a wait for a lock, whose errors `maintain` only logs
             raise EngineError(self._failed)
