@@ -15,7 +15,7 @@ from ..members import Members
 from ..new_timelines import time_for_tids
 from ..notes import Notes
 from ..status import Status
-from .obstacles import unsound
+from .obstacles import read_only_cause, unsound
 from .start_requests import StartRequests
 
 AUTOSTART = 'autostart'         # timer
@@ -52,13 +52,14 @@ class Creation:
         members, status = self._members, self._status
         silent = [peer for peer in members.reached().values() if peer.data.grant is None]
         lacks = self.lacks() or unsound(members, members.granted(), self._placement.partitions)
+        cause = read_only_cause(members, [*members.storages, *members.last_heard])
         if silent and (not lacks or any(
                 peer.data.cluster_id is not None for peer in members.storages.values())):
             # Their answers, usually immediate, trigger the next step.
             status.wait_for('waiting for an answer from ' + ', '.join(
-                members.describe(peer.id) for peer in silent), logging.DEBUG)
+                members.describe(peer.id) for peer in silent) + cause, logging.DEBUG)
         elif lacks:
-            status.wait_for(lacks)
+            status.wait_for(lacks + cause)
             self._orders.refuse(lacks)
         elif self._orders.may_create() or self._starts_alone():
             return self._create(term)

@@ -1,5 +1,5 @@
 """Messages that say what keeps the cluster from starting."""
-from collections.abc import Set
+from collections.abc import Iterable, Set
 from typing import Any
 
 from ...cluster.ids import node_order, tid_text
@@ -16,11 +16,15 @@ def absent_text(members: Members, tables: Tables, ids: Set[str]) -> str:
     if others:
         some = ', '.join(map(members.describe, others))
         words.append(some if number == len(others) else '%d of %s' % (number, some))
-    text = 'waiting for ' + ', '.join(words)
-    read_only = [id for id in (*needed, *others) if members.has_read_only_server(id)]
-    if read_only:
-        text += ', because the database server is read-only for ' + ', '.join(read_only)
-    return text
+    return 'waiting for ' + ', '.join(words) + read_only_cause(members, [*needed, *others])
+
+
+def read_only_cause(members: Members, ids: Iterable[str]) -> str:
+    """Return the end of a message that waits for these storages, or an empty string."""
+    read_only = [id for id in ids if members.has_read_only_server(id)]
+    if not read_only:
+        return ''
+    return ', because the database server is read-only for ' + ', '.join(read_only)
 
 
 def unsound(members: Members, states: dict[str, Any], partitions: int) -> str | None:

@@ -3,9 +3,10 @@ from typing import Any
 
 import pytest
 
-from ...protocol.packets import RequestTerm, Settle
-from ...protocol.types import ClusterState, Copies, RowTid
-from .conversation import begin, grant, running, write
+from ...cluster.monitoring.problems import read_only_server
+from ...protocol.packets import ConditionChanged, RequestTerm, Settle
+from ...protocol.types import ClusterState, Copies, Protection, RowTid
+from .conversation import Conversation, begin, grant, running, write
 
 
 def restart(talk: Any, storage: Any) -> Any:
@@ -70,3 +71,15 @@ def test_not_if_a_storage_has_joined_since_the_request() -> None:
     grant(talk.storage())
     resume(storage)
     assert not storage.open and talk.node.term > 1
+
+
+def test_a_restarted_master_only_names_the_cause() -> None:
+    talk = Conversation()
+    storage = talk.storage(id='S1', cluster_id=b'c' * 16, history=b'h' * 16, term=1)
+    assert not storage.last(RequestTerm)[0].resumable
+    problem = read_only_server()
+    storage.say(ConditionChanged(problem.text, (), (), Protection.UNKNOWN, None, False, None,
+                                 [problem]))
+    assert 'read-only for S1' in talk.node.reason
+    storage.leave()
+    assert 'read-only for S1' in talk.node.reason
