@@ -10,21 +10,25 @@ from collections import deque
 from collections.abc import Callable
 from functools import partial
 from math import inf
-from typing import Any
+from typing import Any, NamedTuple
 
 from ..cluster.monitoring.problems import DATABASE_LOCKED, read_only_server
 from ..cluster.nodes import events
 from ..cluster.nodes.node import Node, Peer
 from ..protocol import limits
-from ..protocol.packets import (ClusterStateChanged, ConfirmTerm, DatabaseLocked, Error,
-                                FindEarlier, Identify, ListObjects, ListRecords, ListSerials,
+from ..protocol.packets import (Abort, AddTail, ClusterStateChanged, ConfirmTerm, DatabaseLocked,
+                                Error, FindEarlier, Identify, ListObjects, ListRecords, ListSerials,
                                 ListTransactions, Load, LoadSome, Measure, NodesChanged,
-                                ObjectHistory, Ping, Store, TellActivity, TellVitals, Unlock, Vote)
+                                ObjectHistory, Ping, Reserve, Store, TellActivity, TellVitals,
+                                Unlock, Vote)
 from ..protocol.types import ClusterState, ErrorCode, NodeKind, Severity
+from ..protocol.versions import NEO_2_8
+from .commit.leases import Leases
 from .commit.transaction import may_be_successor
 from .commit.transactions import Transactions
 from .conditions import Conditions
 from .engine.interface import Engine
+from .full_disk import Space
 from .readers.shared import Admitted, Left
 
 DEFERRED = 'deferred'           # timer: the next call that had to wait for the database
@@ -43,7 +47,15 @@ RECORD_OVERHEAD = 200           # bytes of memory, beside the data
 
 
 class AlreadyServed(Exception):
-    """Ends the handler of a read that met the lock, because the stand-in has taken that read."""
+    """Ends the handler of a request that met the lock, because the stand-in has taken it."""
+
+
+class Request(NamedTuple):
+
+    peer: Peer
+    packet: Any
+    id: int
+    is_repeatable: bool         # its handler has changed nothing yet
 
 
 class StandIn:
@@ -54,8 +66,11 @@ class StandIn:
     decides_late = True
 
     def __init__(self, node: Any, transactions: Transactions, conditions: Conditions,
-                 unpark: Callable[[int], None], admit: Callable[[Any], None]) -> None:
+                 leases: Leases, space: Space, unpark: Callable[[int], None],
+                 admit: Callable[[Any], None]) -> None:
         self._node, self._transactions, self._conditions = node, transactions, conditions
+        self._leases = leases
+        self._space = space
         self._unpark, self._admit = unpark, admit
         self.committing: events.Batch | None = None     # while it waits for the engine's commit
         self.serves = False             # else it must not be driven, and the storage is silent
@@ -63,8 +78,11 @@ class StandIn:
         self._bytes = 0
         self._report_at = 0.0
         self._critical_at = inf
-        self._reading: tuple[Peer, Any, int] | None = None      # the read that is being handled
-        self._has_taken_read = False
+        self._is_refusing = False       # at the last `report`
+        self._request: Request | None = None    # of a client, while it is being handled
+        self._has_taken_request = False
+        self._named: set[int] = set()           # the ttids and reservations of the held packets
+        self._revoting: dict[int, Peer] = {}    # by connection: their repeated votes are held
         self._deferred: deque[Callable[[], None]] = deque()
         self._engine: Engine = node.engine
         self._batch = events.Batch()    # of the interrupted turn
@@ -74,23 +92,29 @@ class StandIn:
         return self._node.id
 
     # -- before a lock --------------------------------------------------------------------------
-    def watch_reads(self) -> None:
-        """Note which read is being handled: it carries buffered writes, so it may meet the lock."""
-        codes = {packet.code for packet in READS}
+    def watch_requests(self) -> None:
+        """Note which request is being handled.  Even a read may meet the lock, since it carries
+        buffered writes."""
+        codes = {packet.code for packet in (*READS, Store, Vote)}
         handlers = self._node.handlers = dict(self._node.handlers)
         for (code, kind, phase), handler in handlers.items():
             if code in codes and kind == NodeKind.CLIENT:
-                handlers[code, kind, phase] = partial(self._read, handler)
+                handlers[code, kind, phase] = partial(self._handle, handler)
 
-    def _read(self, handler: Callable[..., None], node: Any, peer: Peer, packet: Any,
-              request_id: int) -> None:
-        self._reading = peer, packet, request_id
+    def _handle(self, handler: Callable[..., None], node: Any, peer: Peer, packet: Any,
+                request_id: int) -> None:
+        interrupted = self._request
         try:
+            if type(packet) is Vote and node.engine.is_read_only and not packet.formers:
+                # A vote writes nothing.  Its commit would meet the server too late to be refused.
+                self._request = Request(peer, packet, request_id, True)
+                node.engine.wait_until_writable()
+            self._request = Request(peer, packet, request_id, type(packet) not in (Store, Vote))
             handler(node, peer, packet, request_id)
         except AlreadyServed:
             pass
         finally:
-            self._reading = None
+            self._request = interrupted
 
     # -- the beginning and the end --------------------------------------------------------------
     def begin(self, now: float, committed: Engine) -> None:
@@ -110,7 +134,7 @@ class StandIn:
             self._conditions.repeat()
             self._report_at = now       # unlike a lock, this does not end within seconds
         self.serves = self._may_be_needed()
-        self._has_taken_read = False
+        self._has_taken_request = False
         if not self.serves:
             return
         for batch in self.committing, self._batch:
@@ -118,9 +142,20 @@ class StandIn:
                 self._release_answers(batch)
         for ttid in list(node.parked):
             self._unpark(ttid)
-        if self._reading is not None:
-            node.take_later(*self._reading)
-            self._has_taken_read = True
+        if self._request is not None:
+            self._take_interrupted(self._request)
+
+    def _take_interrupted(self, request: Request) -> None:
+        peer, packet, request_id, is_repeatable = request
+        self._has_taken_request = is_repeatable
+        if type(packet) in READS:
+            self._node.take_later(peer, packet, request_id)
+        elif is_repeatable:
+            # Not `take_later`: its Abort may be in the rest of the turn, and must not overtake it.
+            peer.unanswered -= 1
+            self._hold_packet(events.Received(peer.connection, packet, request_id))
+        else:
+            self._named.add(packet.ttid)
 
     def _may_be_needed(self) -> bool:
         """An older primary continues without a storage only if that is silent."""
@@ -139,11 +174,27 @@ class StandIn:
         node = self._node
         node.now = now
         self._report_cause()
-        if self._refuses_writes():
+        was_refusing = self._is_refusing
+        self._is_refusing = self._refuses_writes()
+        if self._is_refusing and not was_refusing:
             self._refuse_held_writes()
         if now >= self._report_at:
             self._report_at = now + limits.DATABASE_LOCK_REPORT
             node.send(node.master, DatabaseLocked())
+            self._remind_revoting()
+
+    def _remind_revoting(self) -> None:
+        """Keep repeated votes waiting: they give up soon if they seem to wait for object locks."""
+        for peer in self._revoting.values():
+            if peer.version >= NEO_2_8:
+                self._node.send(peer, DatabaseLocked())
+            elif self._is_refusing and self.serves:
+                # An older client waits only for a cluster that is down.  That is the lesser harm:
+                # its commit may have finished in another database.
+                connection = self._node.master.connection
+                self._node.batch.effects.append(events.Close(connection))
+                self._fall_silent('%s is too old to wait with a repeated vote' % peer.id)
+                self._hold(events.Closed(connection, 'the database server is read-only'))
 
     def _report_cause(self) -> None:
         """The cause may change during a wait."""
@@ -160,8 +211,6 @@ class StandIn:
         return bool(self._node.engine.is_read_only and self._node.now >= self._critical_at)
 
     def _refuse_held_writes(self) -> None:
-        if not self._bytes:
-            return
         held = self._held
         self._held = []
         self._bytes = 0
@@ -180,6 +229,8 @@ class StandIn:
             return False
         if may_be_successor(peer.data, event.packet):
             return False                # it has voted before: another database may have committed
+        if type(event.packet) is Store and peer.version < NEO_2_8:
+            return False                # only its vote will show that
         self._node.send(peer, Error(ErrorCode.FULL, read_only_server().text), event.request_id)
         return True
 
@@ -197,11 +248,14 @@ class StandIn:
         held = self._held
         self._held = []
         self._bytes = 0
+        self._named = set()
+        self._revoting = {}
+        self._is_refusing = False
         return held
 
-    def end_read(self) -> None:
+    def end_request(self) -> None:
         """Call this last, from within the engine."""
-        if self._has_taken_read:
+        if self._has_taken_request:
             raise AlreadyServed
 
     def defer(self, function: Callable[[], None]) -> None:
@@ -261,7 +315,23 @@ class StandIn:
                                       ' writes are waiting'), event.request_id)
                 return
             self._bytes += _size(packet)
+            self._named.add(packet.ttid)
+            if type(packet) is Vote and packet.formers:
+                self._revoting[peer.connection] = peer
+        elif type(packet) in (Reserve, AddTail):
+            self._named.add(packet.number)
+        elif type(packet) is Abort and self._ends_nothing(peer, packet):
+            return                      # each refused commit sends one, maybe for hours
         self._hold(event)
+
+    def _ends_nothing(self, peer: Peer | None, abort: Abort) -> bool:
+        node = self._node
+        # Before that time, a tail may still be there.
+        if peer is None or peer.kind != NodeKind.CLIENT or node.now < self._critical_at:
+            return False
+        leases = self._leases.by_client.get(peer.data, ())
+        known = self._named, self._transactions.by_ttid, leases, self._space.without
+        return not any(ttid in ttids for ttid in abort.ttids for ttids in known)
 
     def _preview(self, packet: Any) -> None:
         """Take from a packet of the primary what reads depend on.  It is handled again later."""
@@ -280,6 +350,8 @@ class StandIn:
 
     def _hold(self, event: Any) -> None:
         self._held.append(event)
+        if type(event) is events.Closed:
+            self._revoting.pop(event.connection, None)
         if not self.serves:
             return
         if type(event) is events.Closed and event.connection == self._node.master.connection:

@@ -9,13 +9,14 @@ import pytest
 from ...cluster.nodes import events
 from ...cluster.nodes.turn import carry_out
 from ...protocol import limits
-from ...protocol.packets import (ConditionChanged, ConfirmTerm, DatabaseLocked, Identify, Load,
-                                 Lock, MeasureDelay, Store, Vote)
-from ...protocol.types import MAX_ID, Cell, CellState, ErrorCode, Severity
-from ...protocol.versions import NEO_2_6
+from ...protocol.packets import (Abort, ClusterStateChanged, ConditionChanged, ConfirmTerm,
+                                 DatabaseLocked, Error, Identify, Load, Lock, MeasureDelay,
+                                 RequestTerm, Settle, Store, Vote)
+from ...protocol.types import MAX_ID, Cell, CellState, ClusterState, ErrorCode, Severity
+from ...protocol.versions import NEO_2_6, NEO_2_7
 from ...simulation.engine.memory import MemoryEngine
 from ...storage.locked_database import CRITICAL_AFTER, MOST_BYTES, MOST_EVENTS
-from .script import ROWS, TTID, Script, metadata, record, table
+from .script import CANDIDATE, ROWS, TTID, Script, metadata, record, table
 
 
 @contextmanager
@@ -187,11 +188,31 @@ def test_a_repeated_vote_waits_for_a_read_only_server(script: Any) -> None:
     script.engine.is_read_only = True
     with locked(script) as stand_in:
         script.now += CRITICAL_AFTER
+        store = script.b.say(Store(TTID + 2, [record(3)], (), True))
         vote = script.b.say(Vote(TTID + 2, [record(2, 100)], (), (2,), [metadata(2)], (TTID + 1,)))
         stand_in.report(script.now)
         script.act()
-        assert not script.b.answer_to(vote)
+        assert not script.b.answer_to(vote) and not script.b.answer_to(store)
+        assert script.b.hears(DatabaseLocked) and script.m.open
     assert type(script.b.answer_to(vote)) is Vote.Answer
+
+
+def test_a_repeated_vote_of_an_older_client_stops_the_cluster(script: Any) -> None:
+    script.step(events.Speaks(script.b.connection, NEO_2_7))
+    script.engine.is_read_only = True
+    stand_in = script.node.stand_in
+    stand_in.begin(script.now, script.engine)
+    node = script.node
+    script.node = stand_in
+    script.now += CRITICAL_AFTER
+    script.b.say(Store(TTID + 2, [record(3)], ()))
+    script.b.say(Vote(TTID + 2, [], (), (3,), [metadata(3)], (TTID + 1,)))
+    stand_in.report(script.now)
+    script.act()
+    assert script.b.quiet() and not script.m.open and not stand_in.serves
+    script.node = node
+    script.step(*stand_in.end(script.now))
+    assert node.master is None
 
 
 @pytest.mark.parametrize('is_read_only', [False, True])
@@ -205,3 +226,79 @@ def test_a_long_wait_refuses_only_the_writes_to_a_read_only_server(script: Any,
         script.act()
     assert (type(script.b.answer_to(store)) is Store.Answer) != is_read_only
     assert script.m.answer_to(probe)
+
+
+@pytest.mark.long
+def test_refused_commits_leave_nothing_to_hold_back(script: Any) -> None:
+    script.engine.is_read_only = True
+    script.b.store(TTID + 1, record(2, 100))
+    with locked(script) as stand_in:
+        script.now += CRITICAL_AFTER
+        script.b.say(Vote(TTID + 2, [record(3)], (), (3,), [metadata(3)], (TTID,)))
+        refused = range(TTID + 10, TTID + 10 + MOST_EVENTS)
+        script.step(*[events.Received(script.b.connection, Abort((ttid,)), 0) for ttid in refused])
+        assert stand_in.serves
+        script.b.abort(TTID + 1)
+        script.b.abort(TTID + 2)
+    assert list(script.node.transactions.by_ttid) == [TTID + 9]
+
+
+class ReadOnlyServer(MemoryEngine):
+    """Calls `wait()` where an engine meets a read-only server before its commit."""
+
+    wait: Callable[[], None]
+
+    def wait_until_writable(self) -> None:
+        self.wait()
+
+    def promise(self, *args: Any) -> bool:
+        self.wait()
+        return bool(super().promise(*args))
+
+
+@pytest.mark.parametrize('is_known', [True, False], ids=['before the vote', 'within the vote'])
+def test_a_vote_meets_a_read_only_server(is_known: bool) -> None:
+    script: Any = Script(ReadOnlyServer())
+    script.serve()
+    client = script.client()
+    node, stand_in = script.node, script.node.stand_in
+    stand_in.watch_requests()
+    script.engine.is_read_only = is_known
+    held: list[Any] = []
+
+    def wait() -> None:
+        script.engine.is_read_only = True
+        stand_in.begin(script.now, script.engine)
+        script.node = stand_in
+        script.now += CRITICAL_AFTER
+        stand_in.report(script.now)
+        client.abort(TTID)
+        script.node = node
+        held.extend(stand_in.end(script.now))
+        stand_in.end_request()
+
+    script.engine.wait = wait
+    answer = client.answer_to(client.vote(TTID, record(1)))
+    assert type(answer) is (Error if is_known else Vote.Answer)
+    script.step(*held)
+    assert script.nothing_left() and not node.peers[client.connection].unanswered
+
+
+@pytest.mark.parametrize('obstacle', [None, 'writable', 'another master', 'another term'])
+def test_a_term_is_resumed_only_for_reads(obstacle: str | None) -> None:
+    script: Any = Script(ReadOnlyServer())
+    script.serve()
+    script.crash()
+    script.engine.is_read_only = obstacle != 'writable'
+    master = script.join()
+    candidate = b'o' * 16 if obstacle == 'another master' else CANDIDATE
+    answer = master.ask(RequestTerm(3, candidate, 2 if obstacle == 'another term' else 1))
+    assert answer.granted and answer.promised == (3 if obstacle else 1)
+    if obstacle:
+        return
+    script.write_table(master, table())
+    master.ask(Settle(()))
+    waits = []
+    script.engine.wait = lambda: waits.append((script.node.phase, script.engine.changed))
+    master.say(ClusterStateChanged(ClusterState.RUNNING, ''))
+    assert waits == [(ClusterState.RUNNING, False)] and not master.open

@@ -23,7 +23,7 @@ from ..sql import schema
 from ..sql.sql import SqlEngine
 from . import half_loaded, mysql_probe, mysql_snapshots, mysql_space
 from .mysql_dialect import COMMENT, MysqlDialect
-from .mysql_locks import Retry, refuses_writes
+from .mysql_locks import TRY_LOCK, Retry, refuses_writes
 from .mysql_server import (IMPATIENT, LOCK_TIMEOUT, PART, ROWS, Server, describe, is_read_only,
                            parse)
 from .mysql_settings import check_kind, check_settings
@@ -134,6 +134,11 @@ class MysqlEngine(SqlEngine):
         self._server.execute(IMPATIENT)
         self._server.on_locked = partial(self._outlast_lock, wait)
         return True
+
+    def wait_until_writable(self) -> None:
+        server = self._server
+        server.execute(TRY_LOCK[server.kind] % ', '.join(schema.TABLES))
+        server.is_read_only = False
 
     def _outlast_lock(self, wait, last):
         server = self._server
@@ -341,8 +346,9 @@ class MysqlEngine(SqlEngine):
         is_set, = server.execute('SELECT @@read_only').fetchone()
         if not self._changed:
             server.writes.clear()
-            # The setting does not bind an administrator's account.
-            server.is_read_only = is_set not in (0, 'OFF') and refuses_writes(server, schema.TABLES)
+            # The setting does not bind an administrator's account, and is not the only cause.
+            if server.is_read_only or is_set not in (0, 'OFF'):
+                server.is_read_only = refuses_writes(server, schema.TABLES)
         self._space.maintain()
         if self._failed:                # in a wait for a lock, whose errors `maintain` only logs
             raise EngineError(self._failed)
