@@ -35,7 +35,7 @@ from ...protocol.types import ClientKind, ClusterState, NodeKind, TableKey
 from ..cache import catching_up
 from ..cache.cache import Cache
 from ..cache.changes import Changes
-from ..commit import finish, idle_timeout, outages, promises, reservations, retry, transactions
+from ..commit import finish, idle_timeout, notices, outages, promises, reservations, retry
 from ..commit.finish import Finishing, Outcomes
 from ..commit.promises import Promises
 from ..commit.reservations import Reservations
@@ -69,7 +69,7 @@ class ClientNode(Node):
     the client chooses among those, and `cluster` names the one in use."""
 
     kind = NodeKind.CLIENT
-    handlers = handler_table(primary, promises, transactions, finish, idle_timeout,
+    handlers = handler_table(primary, promises, notices, finish, idle_timeout,
                              primary_requests, holds, metrics_and_slow_log, discovery,
                              certificate_renewal, reservations)
     certificate_for = None      # returns the Certificate for a new connection to an address
