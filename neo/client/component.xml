@@ -65,7 +65,7 @@
     </key>
     <key name="retry-reservation" datatype=".config.duration">
       <description>
-        How long a retry after two `ConflictError`s may reserve its objects, and wait for them; 0
+        How long a retry after a `ConflictError` may reserve its objects, and wait for them; 0
         disables reservations.  The masters' `vote-timeout` is the upper limit.
       </description>
     </key>

@@ -361,7 +361,8 @@ class StandIn:
 
     def _fall_silent(self, reason: str) -> None:
         self.serves = False
-        self._node.log('serving nothing until the database is unlocked: %s', reason,
+        remedy = 'server is writable' if self._node.engine.is_read_only else 'is unlocked'
+        self._node.log('serving nothing until the database %s: %s', remedy, reason,
                        level=logging.WARNING)
 
 

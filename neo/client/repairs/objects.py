@@ -34,7 +34,9 @@ def recover_item(container: Any, name: Any, past: Past) -> Any:
                 item = earlier.get(container._p_oid)
             item = item[name]
         except KeyError:
-            raise RepairError('the past does not have %r there' % (name,)) from None
+            raise RepairError('the past does not have %r there. If a pack has removed that time,'
+                              ' see "Take the past from a backup" in docs/investigate.md'
+                              % (name,)) from None
         if getattr(item, '_p_oid', None) is None:
             raise RepairError('%r is not a persistent object: assign it instead' % (name,))
         missing = missing_behind(earlier, item._p_oid)

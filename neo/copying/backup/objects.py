@@ -38,7 +38,8 @@ BLOB_CLASS = 'ZODB.blob.Blob'
 ALREADY_LOST = 'the cluster had no file to back up. An older backup or --branch may have it'
 BREAKS_TREE = ('nothing was restored, because that could damage BTree %#x: %s. To take its lost'
                ' entries from this backup, see "Rebuild a BTree" in docs/investigate.md. For'
-               ' entries that the application has deleted, see "Recover a deleted folder" there')
+               ' entries that the application has deleted or overwritten, see "Recover a deleted'
+               ' folder" there')
 ROOTS = '''
     WITH RECURSIVE above (oid) AS (VALUES (?) UNION SELECT parent FROM part JOIN above USING (oid))
     SELECT oid FROM above WHERE oid NOT IN (SELECT oid FROM part)'''
