@@ -4,9 +4,11 @@ from typing import Any
 import pytest
 
 from ...cluster.monitoring.problems import read_only_server
+from ...protocol.limits import CANVASS_DELAY_MAX
 from ...protocol.packets import ConditionChanged, RequestTerm, Settle
 from ...protocol.types import ClusterState, Copies, Protection, RowTid
-from .conversation import Conversation, begin, grant, running, write
+from .conversation import Conversation, begin, grant, running, write, write_all
+from .test_masters import canvassed, needed
 
 
 def restart(talk: Any, storage: Any) -> Any:
@@ -83,3 +85,34 @@ def test_a_restarted_master_only_names_the_cause() -> None:
     assert 'read-only for S1' in talk.node.reason
     storage.leave()
     assert 'read-only for S1' in talk.node.reason
+
+
+def test_not_after_a_table_of_a_later_term() -> None:
+    """A replica that lags may still have the promise of the interrupted term."""
+    talk, (storage,) = running()
+    table = talk.node.tables.newest.pack()
+    storage = restart(talk, storage)
+    grant(storage, table, history=talk.node.cluster.history)
+    assert write(storage).table.term > 1
+    request, _ = restart(talk, storage).last(RequestTerm)
+    assert not request.resumable
+
+
+def test_not_with_other_masters() -> None:
+    def elect(storage: Any) -> Any:
+        """Return the request that the storage gets."""
+        talk.wait(2 * CANVASS_DELAY_MAX)
+        canvassed(storage, second, **known)
+        return next(packet for packet, _ in storage.heard if type(packet) is RequestTerm)
+
+    talk, storage, second, known = needed()
+    talk.parties[storage.connection + 1].leave()        # S2, which has no cells
+    elect(storage)
+    for voter in storage, second:
+        grant(voter, **known)
+    write_all(storage, second)
+    storage.reply(Settle, 0)
+    write_all(storage, second)
+    assert talk.node.phase == ClusterState.RUNNING and not talk.node.tables.pending
+    known['table'] = talk.node.tables.newest.pack()
+    assert not elect(restart(talk, storage)).resumable

@@ -9,10 +9,10 @@ import pytest
 from ...cluster.nodes import events
 from ...cluster.nodes.turn import carry_out
 from ...protocol import limits
-from ...protocol.packets import (Abort, ClusterStateChanged, ConditionChanged, ConfirmTerm,
+from ...protocol.packets import (Abort, AddTail, ClusterStateChanged, ConditionChanged, ConfirmTerm,
                                  DatabaseLocked, Error, Identify, Load, Lock, MeasureDelay,
-                                 RequestTerm, Settle, Store, Vote)
-from ...protocol.types import MAX_ID, Cell, CellState, ClusterState, ErrorCode, Severity
+                                 RequestTerm, Reserve, Reserved, Settle, Store, Vote)
+from ...protocol.types import MAX_ID, Cell, CellState, ClusterState, ErrorCode, Severity, Ticket
 from ...protocol.versions import NEO_2_6, NEO_2_7
 from ...simulation.engine.memory import MemoryEngine
 from ...storage.locked_database import CRITICAL_AFTER, MOST_BYTES, MOST_EVENTS
@@ -302,3 +302,50 @@ def test_a_term_is_resumed_only_for_reads(obstacle: str | None) -> None:
     script.engine.wait = lambda: waits.append((script.node.phase, script.engine.changed))
     master.say(ClusterStateChanged(ClusterState.RUNNING, ''))
     assert waits == [(ClusterState.RUNNING, False)] and not master.open
+
+
+def test_a_storage_that_has_served_resumes_no_term(script: Any) -> None:
+    """Only a new term reserves the locks of its votes."""
+    script.a.voted(TTID + 1, record(2, 100))
+    script.engine.is_read_only = True
+    script.m.leave()
+    assert script.join().ask(RequestTerm(3, CANDIDATE, 1)).promised == 3
+
+
+@pytest.mark.parametrize('is_held_back', [False, True])
+def test_a_late_abort_ends_a_lease(script: Any, is_held_back: bool) -> None:
+    reserve = Reserve(7, Ticket(5, 1), (2,), (), 60_000, 60_000, False)
+    if not is_held_back:
+        script.b.say(reserve)
+    with locked(script):
+        if is_held_back:
+            script.b.say(reserve)
+        script.now += CRITICAL_AFTER
+        script.b.abort(7)
+    assert script.b.hears(Reserved)
+    script.a.voted(TTID + 1, record(2, 100))
+
+
+def test_an_early_abort_ends_a_tail(script: Any) -> None:
+    script.b.say(Vote(TTID + 1, (record(2, 100),), (), (2,), (metadata(2),), ends_leases=True))
+    script.b.say(AddTail(7, TTID + 1))
+    script.m.lock(TTID + 1, 200)
+    script.m.unlock(TTID + 1)
+    with locked(script):
+        script.b.abort(7)
+    script.a.say(Reserve(1, Ticket(5, 1), (2,), (), 1000, 10_000, False))
+    assert script.a.hears(Reserved)
+
+
+@pytest.mark.parametrize('why', ['only locked', 'not yet critical', 'it has left'])
+def test_an_older_client_does_not_stop_the_cluster_needlessly(script: Any, why: str) -> None:
+    script.step(events.Speaks(script.b.connection, NEO_2_7))
+    script.engine.is_read_only = why != 'only locked'
+    with locked(script) as stand_in:
+        script.b.say(Vote(TTID + 2, (record(3),), (), (3,), (metadata(3),), (TTID + 1,)))
+        if why == 'it has left':
+            script.b.leave()
+        script.now += limits.DATABASE_LOCK_REPORT if why == 'not yet critical' else CRITICAL_AFTER
+        stand_in.report(script.now)
+        script.act()
+        assert script.m.open and stand_in.serves
