@@ -270,6 +270,40 @@ def test_a_full_backup_notices_the_pack_that_follows_adopted_pruning(site: Site,
     assert site.restored() == site.contents()
 
 
+def test_adopted_pruning_overtakes_a_backup(site: Site) -> None:
+    site.commit({0: b'root 1', 1: b'old'})
+    site.back_up()
+    site.commit({1: b'new'})
+    last = site.commit({0: b'root 1'})
+    ClusterFacts(site.storage).adopt_pack(Facts(packed=last, pruned=last))
+    assert 'so it would miss deletions; starting a new full backup' in site.back_up()
+    assert site.restored() == site.contents()
+
+
+def test_adopted_pruning_overtakes_a_backup_while_it_reads(site: Site) -> None:
+    def adopt() -> None:
+        ClusterFacts(site.storage).adopt_pack(Facts(packed=last, pruned=last))
+
+    site.commit({0: b'root 1', 1: b'old'})
+    site.back_up()
+    site.commit({1: b'new'})
+    last = site.commit({0: b'root 1'})
+    site.back_up_with(at_call(0, adopt))
+    assert copies(site) == {'0001', '0002'} and site.restored() == site.contents()
+
+
+def test_an_overtaken_full_backup_is_kept_if_it_can_restore_something(site: Site) -> None:
+    first = site.commit({0: b'root 1 2', 1: b'deleted', 2: b'live'})
+    site.commit({0: b'root 1 2'})
+    answers = iter([False, True, True])
+    with pytest.raises(Interrupted):
+        site.back_up_with(lambda: next(answers))
+    assert backed_up(site) == [first]
+    delete_without_a_trace(site)
+    assert 'starting the full backup again' in site.back_up()
+    assert site.restored('--at', hex(first), '--branch', 1)[1][1] == b'deleted'
+
+
 def test_a_record_whose_metadata_was_pruned_is_copied(single: Site) -> None:
     """A forced start with an older copy can leave such records."""
     site = single

@@ -86,6 +86,22 @@ def test_either_state_shows_the_order_of_unknown_keys(
         assert is_sound(restored.open(TransactionManager()).root.tree) == fits
 
 
+@pytest.mark.parametrize('added', [[20], [20, 21]], ids=['at the bound', 'beyond it'])
+def test_an_unknown_key_that_has_moved_to_the_bucket_before(added: list[int]) -> None:
+    db = ZODB.DB(None)
+    connection = db.open(TransactionManager())
+    tree = connection.root.tree = Shallow({day(number): 0 for number in range(0, 40, 5)})
+    connection.transaction_manager.commit()
+    oids = [each._p_oid for each in parts_of(tree)]
+    then = records_of(db, oids)
+    del tree[day(20)]
+    tree.update({day(number): 0 for number in added})
+    connection.transaction_manager.commit()
+    assert day(20) in buckets_of(tree)[1]       # the earlier root looks for it in the next bucket
+    root = u64(tree._p_oid)
+    assert TreeCheck(root, {root}, then.get, records_of(db, oids).get).problem({root})
+
+
 class Scene:
     """A tree in a cluster, and its backup."""
 
