@@ -62,6 +62,17 @@ def test_maintenance_of_a_zone_includes_other_machines_than_the_sick_one() -> No
     assert 'The bypass of S1' in site.order(SetMaintenance('east', 60)).message
 
 
+def test_maintenance_does_not_warn_of_a_bypass_in_other_partitions() -> None:
+    site = Machines('db1', 'db2', 'db3')
+    place(site, 'S1 S2', 'S2 S3')
+    site.make_slow('S1')
+    site.run(1)
+    site.reconnect(0)
+    site.run(1)
+    assert 'bypass' not in site.order(SetMaintenance('db3', 60)).message
+    assert site.bypassed == {'S1'}
+
+
 def test_a_bypass_lasts_through_maintenance_that_leaves_a_readable_copy() -> None:
     site = Machines('db1', 'db2', 'db3')
     site.bypass_s1()

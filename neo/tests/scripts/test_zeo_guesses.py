@@ -254,6 +254,16 @@ def test_a_ruled_out_file_may_come_into_use(tmp_path: Path) -> None:
     assert not choose(tmp_path)[0].needs_answer
 
 
+def test_the_file_of_a_standalone_instance_is_not_offered(tmp_path: Path) -> None:
+    """The instances to switch were chosen for the likely file."""
+    standalone = MAIN % '<filestorage>\npath ROOT/Old.fs\n</filestorage>\n'
+    site(tmp_path, 'pip', REAL_CONF, {'site/zeo2.conf': OLD_CONF,
+                                      'site/other/etc/zope.conf': standalone})
+    choice, _ = choose(tmp_path)
+    assert choice.server.data_fs == str(tmp_path / 'Data.fs')
+    assert choice.needs_answer and not choice.others
+
+
 def test_instances_with_a_server_each(tmp_path: Path) -> None:
     site(tmp_path, 'pip', OLD_CONF.replace('8100', '1'), {
         UNIT: 'ExecStart=' + RUN_REAL,
