@@ -4,7 +4,7 @@ from typing import Any
 import pytest
 
 from ...cluster.monitoring.problems import read_only_server
-from ...protocol.packets import ConditionChanged, RequestTerm, Settle
+from ...protocol.packets import ConditionChanged, ForceStart, RequestTerm, Settle
 from ...protocol.types import ClusterState, Copies, Protection, RowTid
 from .conversation import Conversation, begin, grant, running, write
 
@@ -54,6 +54,16 @@ def test_a_database_that_lags_is_not_served() -> None:
     # It may be writable by now, and must not commit in the old term.
     request, _ = restart(talk, storage).last(RequestTerm)
     assert request.term > 1
+
+
+def test_a_forced_start_needs_a_new_term() -> None:
+    talk, (storage,) = running()
+    talk.node.acknowledged.learn(talk.node.tables.history, [RowTid(0, 100)])
+    storage = restart(talk, storage)
+    resume(storage)
+    talk.admin().say(ForceStart())
+    request, _ = storage.last(RequestTerm)
+    assert not request.resumable
 
 
 @pytest.mark.parametrize('has_left', [False, True])
