@@ -84,6 +84,8 @@ class Candidate:
         if term >= MAX_TERM:
             return False
         self.term, self.ballot = term, Ballot()
+        if ahead > 1:
+            self.interrupted = None     # a forced start writes, and has to skip terms
         if self._state.candidate != self._state.identity:
             self._before = self._state.term, self._state.candidate
         self._voter.stand(term)
