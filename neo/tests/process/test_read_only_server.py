@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 import ZODB
+from persistent.mapping import PersistentMapping
 
 from ...client.exception import ClusterFull, ClusterUnavailable
 from ..daemons import Cluster, wait_for
@@ -42,6 +43,20 @@ def count(cluster: Cluster) -> int:
 
 def status(cluster: Cluster) -> str:
     return str(cluster.ctl('print', 'summary', '--check')[0])
+
+
+def dump(server: MariaDB, database: str, label: str) -> list[str]:
+    """Copy the tables, and return the statements that restore them."""
+    name = database.partition('@')[2].partition('/')[0]
+    copy = '%s_%s' % (name, label)
+    tables = [table for table, in server.execute('SHOW TABLES FROM ' + name) if table != 'reserve']
+    server.execute('CREATE DATABASE ' + copy)
+    statements = []
+    for table in tables:
+        server.execute(f'CREATE TABLE {copy}.{table} SELECT * FROM {name}.{table}')
+        statements.append(f'DELETE FROM {name}.{table}')
+        statements.append(f'INSERT INTO {name}.{table} SELECT * FROM {copy}.{table}')
+    return ['BEGIN', *statements, 'COMMIT']
 
 
 @pytest.mark.release
@@ -84,6 +99,43 @@ def test_a_start(server: MariaDB) -> None:
 
 
 @pytest.mark.release
+def test_a_new_object_after_a_start_fails_like_any_write(server: MariaDB) -> None:
+    with Cluster(databases=[server.managed_database()]) as cluster:
+        storage, = cluster.storages
+        edit(ZODB.DB(cluster.client()))
+        server.set_read_only(True, for_everybody=True)
+        storage.kill()
+        storage.start()
+        with pytest.raises(ClusterFull, match=READ_ONLY):
+            with ZODB.DB(cluster.client(wait_timeout=20)).transaction() as connection:
+                connection.root()['new'] = PersistentMapping()
+
+
+@pytest.mark.release
+def test_a_start_on_a_replica_that_catches_up(server: MariaDB) -> None:
+    database = server.managed_database()
+    with Cluster(databases=[database], admin=True) as cluster:
+        storage, = cluster.storages
+        db = ZODB.DB(cluster.client())
+        edit(db)
+        lagging = dump(server, database, 'lagging')
+        edit(db)
+        storage.kill()
+        complete = dump(server, database, 'complete')
+        server.execute(*lagging)
+        server.set_read_only(True)
+        storage.start()
+        wait_for(lambda: 'back in time' in status(cluster), 'the lag is noticed')
+        server.execute(*complete)
+        server.set_read_only(False)
+        cluster.wait_log(storage, 'a replica that was catching up')
+        storage.wait()
+        storage.start()
+        edit(db)
+        assert count(cluster) == 3
+
+
+@pytest.mark.release
 def test_another_copy_takes_over(server: MariaDB, tmp_path: Path) -> None:
     databases = [server.managed_database(), str(tmp_path / 'other.sqlite')]
     with Cluster(2, 1, databases=databases, admin=True) as cluster:
@@ -109,27 +161,20 @@ def test_another_copy_takes_over(server: MariaDB, tmp_path: Path) -> None:
 @pytest.mark.parametrize('later_terms', [0, 2])
 def test_a_restore_to_an_earlier_point(server: MariaDB, later_terms: int) -> None:
     database = server.managed_database()
-    name = database.partition('@')[2].partition('/')[0]
     with Cluster(databases=[database], admin=True) as cluster:
         storage, = cluster.storages
         db = ZODB.DB(cluster.client(wait_timeout=8))
         edit(db)
         storage.terminate()
         storage.wait()
-        tables = [row[0] for row in server.execute('SHOW TABLES FROM ' + name)]
-        server.execute('CREATE DATABASE %s_old' % name, *[
-            f'CREATE TABLE {name}_old.{table} SELECT * FROM {name}.{table}'
-            for table in tables if table != 'reserve'])
+        earlier = dump(server, database, 'earlier')
         for _ in range(later_terms + 1):
             storage.kill()
             storage.start()
             edit(db)
         storage.kill()
         cluster.master.kill()
-        server.execute(*[
-            statement.format(name, table) for table in tables if table != 'reserve'
-            for statement in ('DELETE FROM {0}.{1}',
-                              'INSERT INTO {0}.{1} SELECT * FROM {0}_old.{1}')])
+        server.execute(*earlier)
         cluster.start()
         with pytest.raises(ClusterUnavailable, match='restart this application') as error:
             edit(db)
