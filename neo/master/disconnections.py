@@ -63,9 +63,10 @@ def leave_behind(master: MasterWithServing, peer: Peer) -> None:
     name = master.members.describe(peer.id)
     cells = master.tables.newest.cells_of([peer.id])
     if not can_leave_behind(master, peer):
-        if master.serving is not None:
+        serving = master.serving
+        if serving is not None:
             master.candidate.interrupted = Interrupted(
-                master.tables.in_force.key, master.serving.transactions.next_ttid)
+                master.tables.in_force.key, serving.transactions.next_ttid, serving.oids.unused)
         master.begin_again('another master takes over' if master.hand_over.has_successor
                            else '%s is gone' % name)
     elif cells:

@@ -506,6 +506,7 @@ class Master(MasterWithServing):
         interrupted = self.candidate.interrupted
         if interrupted is not None and self.candidate.resumes:
             serving.transactions.next_ttid = interrupted.next_ttid      # none is given twice
+            serving.oids.resume(interrupted.unused_oids)
         self.candidate.interrupted = None
         serving.awaited_restore.review()
         serving.finished_restores.forget_uncommitted()

@@ -36,6 +36,7 @@ class Interrupted(NamedTuple):
 
     table: TableKey
     next_ttid: int
+    unused_oids: range                      # below a durable mark
 
 
 class Candidate:

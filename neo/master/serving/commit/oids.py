@@ -62,6 +62,16 @@ class Oids:
         """Return the oid from which none is given before another mark is durable."""
         return max(self.mark, self.asked, self.next)
 
+    @property
+    def unused(self) -> range:
+        return range(self.next, self.mark)
+
+    def resume(self, unused: range) -> None:
+        """Give out what an interrupted term has left, since no new mark can become durable."""
+        if unused and unused.stop <= self.next:     # a replica that lags may lack their mark
+            self.next = unused.start
+            self.mark = unused.stop
+
     # -- in a running cluster -----------------------------------------------------------------
     def seen(self, oid: int) -> None:
         """Never give out this imported oid.  Storages must learn of it too: they refuse oids far
