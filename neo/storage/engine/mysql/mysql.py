@@ -35,14 +35,14 @@ SPACE_TABLES = mysql_space.TABLE, mysql_probe.TABLE     # they have nothing but 
 AVERAGE = 1024          # bytes of a record, before any was read
 DENSE = 0.5             # to delete this share of a range, a scan is faster than lookups
 LISTED_KEYS = 499       # in one statement: MariaDB turns 1000 numbers into a slow subquery
-# Fails with WRONG_VALUE if the last entry of the journal is gone, and else changes nothing.  Unlike
+# Fails with WRONG_VALUE if the journal ends with another entry, and else changes nothing.  Unlike
 # a query, it needs no round trip of its own, and keeps the statements behind it from running.
 IS_CURRENT = ('SET SESSION completion_type ='
-              ' IF(EXISTS(SELECT 1 FROM lock_journal WHERE number = %s), 0, 99)')
+              ' IF((SELECT MAX(number) FROM lock_journal) = %s, 0, 99)')
 WRONG_VALUE = 1231
 CHECK_INTERVAL = 0.1    # seconds: a restore or a failover takes longer, and most commits skip it
-REPLACED = ('%s lacks the last commit of this storage: it was restored while in use, or a proxy has'
-            ' switched to a server that lags')
+REPLACED = ('%s lacks the last commit of this storage, or has later ones: it was restored while in'
+            ' use, a proxy has switched servers, or it is a replica that was catching up')
 
 
 class MysqlEngine(SqlEngine):
@@ -213,7 +213,7 @@ class MysqlEngine(SqlEngine):
         self._check_current()
 
     def _check_current(self):
-        """Make the next round trip fail if the database went back in time."""
+        """Make the next round trip fail if the database has changed without this engine."""
         now = time.monotonic()
         if now >= self._check_at and self._locks.number is not None:
             self._check_at = now + CHECK_INTERVAL
