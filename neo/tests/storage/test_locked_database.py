@@ -13,7 +13,7 @@ from ...protocol.packets import (Abort, ClusterStateChanged, ConditionChanged, C
                                  DatabaseLocked, Error, Identify, Load, Lock, MeasureDelay,
                                  RequestTerm, Settle, Store, Vote)
 from ...protocol.types import MAX_ID, Cell, CellState, ClusterState, ErrorCode, Severity
-from ...protocol.versions import NEO_2_6, NEO_2_7
+from ...protocol.versions import NEO_2_6, NEO_2_7, NEO_2_8
 from ...simulation.engine.memory import MemoryEngine
 from ...storage.locked_database import CRITICAL_AFTER, MOST_BYTES, MOST_EVENTS
 from .script import CANDIDATE, ROWS, TTID, Script, metadata, record, table
@@ -282,6 +282,41 @@ def test_a_vote_meets_a_read_only_server(is_known: bool) -> None:
     assert type(answer) is (Error if is_known else Vote.Answer)
     script.step(*held)
     assert script.nothing_left() and not node.peers[client.connection].unanswered
+
+
+@pytest.mark.parametrize('version', [NEO_2_7, NEO_2_8])
+def test_a_repeated_vote_that_meets_the_server_itself_keeps_waiting(version: int) -> None:
+    script: Any = Script(ReadOnlyServer())
+    master = script.serve()
+    client = script.client()
+    script.step(events.Speaks(client.connection, version))
+    node, stand_in = script.node, script.node.stand_in
+    stand_in.watch_requests()
+    signs = []
+
+    def wait() -> None:
+        script.engine.is_read_only = True
+        stand_in.begin(script.now, script.engine)
+        script.node = stand_in
+        script.now += CRITICAL_AFTER
+        stand_in.report(script.now)
+        script.act()
+        signs.append((bool(client.hears(DatabaseLocked)), master.open))
+        script.node = node
+        stand_in.end(script.now)
+
+    script.engine.wait = wait
+    client.say(Vote(TTID + 1, [record(1)], (), (1,), [metadata(1)], (TTID,)))
+    assert signs == [(True, True) if version == NEO_2_8 else (False, False)]
+
+
+def test_a_vote_whose_answer_waits_for_the_commit_is_told_of_the_lock(script: Any) -> None:
+    vote = Vote(TTID + 2, [record(3)], (), (3,), [metadata(3)], (TTID + 1,))
+    with locked(script, events.Received(script.b.connection, vote, 77)) as stand_in:
+        script.now += limits.DATABASE_LOCK_REPORT
+        stand_in.report(script.now)
+        script.act()
+        assert not script.b.answer_to(77) and script.b.hears(DatabaseLocked)
 
 
 @pytest.mark.parametrize('obstacle', [None, 'writable', 'another master', 'another term'])
