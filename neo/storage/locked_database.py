@@ -82,7 +82,7 @@ class StandIn:
         self._request: Request | None = None    # of a client, while it is being handled
         self._has_taken_request = False
         self._named: set[int] = set()           # the ttids and reservations of the held packets
-        self._revoting: dict[int, Peer] = {}    # by connection: their repeated votes are held
+        self._revoting: dict[int, Peer] = {}    # by connection: older clients with repeated votes
         self._deferred: deque[Callable[[], None]] = deque()
         self._engine: Engine = node.engine
         self._batch = events.Batch()    # of the interrupted turn
@@ -155,7 +155,12 @@ class StandIn:
             peer.unanswered -= 1
             self._hold_packet(events.Received(peer.connection, packet, request_id))
         else:
-            self._named.add(packet.ttid)
+            self._note_write(peer, packet)
+
+    def _note_write(self, peer: Peer, packet: Store | Vote) -> None:
+        self._named.add(packet.ttid)
+        if type(packet) is Vote and packet.formers and peer.version < NEO_2_8:
+            self._revoting[peer.connection] = peer
 
     def _may_be_needed(self) -> bool:
         """An older primary continues without a storage only if that is silent."""
@@ -185,10 +190,12 @@ class StandIn:
 
     def _remind_revoting(self) -> None:
         """Keep repeated votes waiting: they give up soon if they seem to wait for object locks."""
-        for peer in self._revoting.values():
-            if peer.version >= NEO_2_8:
+        # All clients, since a vote may also be in the interrupted turn, or wait for its commit.
+        for peer in self._node.peers.values():
+            if peer.identified and peer.kind == NodeKind.CLIENT and peer.version >= NEO_2_8:
                 self._node.send(peer, DatabaseLocked())
-            elif self._is_refusing and self.serves:
+        for peer in self._revoting.values():
+            if self._is_refusing and self.serves:
                 # An older client waits only for a cluster that is down.  That is the lesser harm:
                 # its commit may have finished in another database.
                 connection = self._node.master.connection
@@ -315,9 +322,7 @@ class StandIn:
                                       ' writes are waiting'), event.request_id)
                 return
             self._bytes += _size(packet)
-            self._named.add(packet.ttid)
-            if type(packet) is Vote and packet.formers:
-                self._revoting[peer.connection] = peer
+            self._note_write(peer, packet)
         elif type(packet) in (Reserve, AddTail):
             self._named.add(packet.number)
         elif type(packet) is Abort and self._ends_nothing(peer, packet):
