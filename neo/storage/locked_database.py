@@ -74,6 +74,7 @@ class StandIn:
         self._unpark, self._admit = unpark, admit
         self.committing: events.Batch | None = None     # while it waits for the engine's commit
         self.serves = False             # else it must not be driven, and the storage is silent
+        self.must_stop = False          # the process ends without waiting for the database
         self._held: list[Any] = []
         self._bytes = 0
         self._report_at = 0.0
@@ -351,6 +352,8 @@ class StandIn:
             else:
                 self._admit(packet.nodes)
         elif type(packet) is ClusterStateChanged and packet.state != ClusterState.RUNNING:
+            # A resumed term has written nothing, and will drop this packet.
+            self.must_stop = node.is_resumed and packet.state == ClusterState.STOPPING
             self._fall_silent('the cluster is not running')
 
     def _hold(self, event: Any) -> None:

@@ -41,7 +41,7 @@ class LockWaiter:
     def _serve(self, until: float) -> None:
         loop, stand_in = self._loop, self._stand_in
         while (now := clock.now()) < until:
-            if loop.is_told_to_stop:
+            if loop.is_told_to_stop or stand_in.must_stop:
                 raise Interrupted('stopped while the database is locked')
             if stand_in.serves:
                 stand_in.report(now)

@@ -112,6 +112,21 @@ def test_a_new_object_after_a_start_fails_like_any_write(server: MariaDB) -> Non
 
 
 @pytest.mark.release
+def test_the_cluster_stops_after_a_start(server: MariaDB) -> None:
+    with Cluster(databases=[server.managed_database()], admin=True) as cluster:
+        storage, = cluster.storages
+        edit(ZODB.DB(cluster.client()))
+        server.set_read_only(True)
+        storage.kill()
+        storage.start()
+        cluster.wait_log(cluster.master, 'resuming term')
+        assert count(cluster) == 1
+        cluster.wait_running()
+        cluster.ctl('stop', '-y')
+        assert storage.wait() == 0, storage.log()
+
+
+@pytest.mark.release
 def test_a_start_on_a_replica_that_catches_up(server: MariaDB) -> None:
     database = server.managed_database()
     with Cluster(databases=[database], admin=True) as cluster:
