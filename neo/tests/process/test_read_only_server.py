@@ -122,7 +122,7 @@ def test_the_cluster_stops_after_a_start(server: MariaDB) -> None:
         cluster.wait_log(cluster.master, 'resuming term')
         assert count(cluster) == 1
         cluster.wait_running()
-        cluster.ctl('stop', '-y')
+        cluster.ctl('stop')
         assert storage.wait() == 0, storage.log()
 
 

@@ -5,6 +5,7 @@ from functools import partial
 
 import pytest
 import transaction
+from BTrees.OOBTree import OOBTree
 from persistent.mapping import PersistentMapping
 from ZODB.POSException import ConflictError
 from ZODB.utils import u64
@@ -189,19 +190,20 @@ def test_other_snapshots_follow_the_wait_for_a_long_job(site, catalog):
     assert catalog.root.title == 'new'
 
 
-@pytest.mark.parametrize('loses_on, reserved', [('plain', ['plain', 'a', 'c']), ('a', ['plain'])])
-def test_a_job_that_others_will_wait_for_reserves_all_at_once(site, loses_on, reserved):
-    def work():
-        for name in 'plain', 'a', 'c':
-            site.root[name]['value'] += 1
-        spend(LONG_ATTEMPT + .1)
+def test_a_job_that_editors_will_wait_for_reserves_all_at_once(site):
+    def edit_pages(connection):
+        for name in 'ab':
+            connection.root()[name]['value'] += 1
 
     with site.manager:
-        site.root['plain'] = PersistentMapping(value=0)
-    learn_that_pages_refuse(site)
-    site.lose(loses_on, times=1, also=work)
+        site.root.update(a=PersistentMapping(value=0), b=PersistentMapping(value=0), tree=OOBTree())
+    with pytest.raises(ConflictError), site.manager:
+        edit_pages(site.connection)
+        site.root['tree']['key'] = 1
+        site.interfere(also=edit_pages).result()
+        spend(LONG_ATTEMPT + .1)
     site.manager.begin()
-    assert site.reserved() == {u64(site.root[name]._p_oid) for name in reserved}
+    assert site.reserved() == {u64(site.root[name]._p_oid) for name in ('a', 'b', 'tree')}
 
 
 def learn_that_pages_refuse(site):
