@@ -25,7 +25,7 @@ WAY = .001                      # seconds that a message takes
 NEO = Path(__file__).parents[2]
 # Reasons for closing a peer that no run may cause: a broken rule, a lost commit, a leak.
 ALARMING = ('it refuses', 'it failed', 'was not requested', 'it knows of transaction', 'too many',
-            'the connection limit', 'is revoked')
+            'the connection limit', 'is revoked', 'it has granted only')
 
 
 # -- a client is closed because it cannot reach a storage ----------------------------------------
