@@ -93,6 +93,8 @@ def _contenders(best: Candidate, rivals: list[Candidate], left: list[Candidate])
     peers = [it for it in rivals if it.is_own or not best.is_own]
     if not best.is_started:
         return peers
+    if not best.is_own and any(it.is_own and it.is_started for it in peers):
+        return peers                    # `best` may belong to another site, such as one for staging
     # A leftover service touches its file at each attempt to start.
     return [it for it in peers if last_tid(it.file) > last_tid(best.file)]
 

@@ -104,6 +104,15 @@ def test_a_later_commit_elsewhere_is_a_question(tmp_path: Path, layout: str) -> 
 
 
 @layouts
+def test_a_newer_copy_outside_the_site_is_a_question(tmp_path: Path, layout: str) -> None:
+    """Data.fs may belong to a staging site, since a service also runs the site's own file."""
+    site(tmp_path, layout, OLD_CONF, {UNIT: 'ExecStart=runzeo -C ROOT/' + OWN_CONF[layout],
+                                      PROGRAM: '[program:zeo]\ncommand = ' + RUN_REAL})
+    choice, _ = choose(tmp_path)
+    assert choice.needs_answer and 'Old.fs' in str(choice.doubt)
+
+
+@layouts
 def test_an_obscure_leftover_stops_no_script(tmp_path: Path, layout: str) -> None:
     site(tmp_path, layout, OLD_CONF, {
         'site/leftover.conf': REAL_CONF,
