@@ -127,15 +127,16 @@ def test_which_errors_mean_read_only(server: MariaDB, driver: str, statement: st
         assert caught.value.args[0] == code and is_read_only(caught.value) == expected
 
 
-def test_a_start_on_a_read_only_schema(site: Site) -> None:
+def test_the_state_at_the_start_lasts_until_its_cause_ends(site: Site) -> None:
+    # MySQL can also protect one schema, which `@@read_only` does not show.
+    switch = 'ALTER SCHEMA %s READ ONLY = ' % mysql.parse(site.database).name
     if 'MariaDB' in site.engine.description:
-        pytest.skip('only MySQL has such schemas: run this with tools/mysql')
-    alter = 'ALTER SCHEMA %s READ ONLY = ' % mysql.parse(site.database).name
-    site.server.execute(alter + '1')
+        switch = 'SET GLOBAL read_only = '
+    site.server.execute(switch + '1')
     site.restart()
     site.engine.space()
     assert site.engine.is_read_only and site.engine.load(1, MAX_ID)[0] == 1
-    site.server.execute(alter + '0')
+    site.server.execute(switch + '0')
     site.engine.space()
     assert not site.engine.is_read_only
 

@@ -106,11 +106,13 @@ class Watcher(Node):
         super().__init__(random.Random(1))
         self.address = address
         self.notes = []
+        self.other = None
 
     def starting(self):
         self.connect(self.address)
 
     def connected(self, peer):
+        self.other = peer
         peer.kind = NodeKind.STORAGE
         self.ask(peer, Ping())
         self.accept(peer, NodeKind.STORAGE, 'S2')
@@ -122,13 +124,14 @@ class Watcher(Node):
         self.notes.append('heard again')
 
     def lost(self, peer, reason):
-        self.notes.append(reason)
+        if peer is self.other:        # a node of another test may still try this port
+            self.notes.append(reason)
 
 
 @pytest.mark.long
 def test_a_frozen_process_is_named_within_seconds_and_kept():
     with process() as (child, address), running(node := Watcher(address)) as (_, loop, status):
-        until(lambda: any(peer.heard > peer.since for peer in list(node.peers.values())))
+        until(lambda: node.other and node.other.heard > node.other.since)
         child.send_signal(signal.SIGSTOP)
         started = time.monotonic()
         until(lambda: node.notes)
