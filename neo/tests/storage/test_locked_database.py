@@ -256,6 +256,16 @@ class ReadOnlyServer(MemoryEngine):
         return bool(super().promise(*args))
 
 
+def stay_read_only(script: Any) -> None:
+    """Let the stand-in take over, until it refuses writes."""
+    stand_in = script.node.stand_in
+    script.engine.is_read_only = True
+    stand_in.begin(script.now, script.engine)
+    script.node = stand_in
+    script.now += CRITICAL_AFTER
+    stand_in.report(script.now)
+
+
 @pytest.mark.parametrize('is_known', [True, False], ids=['before the vote', 'within the vote'])
 def test_a_vote_meets_a_read_only_server(is_known: bool) -> None:
     script: Any = Script(ReadOnlyServer())
@@ -267,11 +277,7 @@ def test_a_vote_meets_a_read_only_server(is_known: bool) -> None:
     held: list[Any] = []
 
     def wait() -> None:
-        script.engine.is_read_only = True
-        stand_in.begin(script.now, script.engine)
-        script.node = stand_in
-        script.now += CRITICAL_AFTER
-        stand_in.report(script.now)
+        stay_read_only(script)
         client.abort(TTID)
         script.node = node
         held.extend(stand_in.end(script.now))
@@ -295,11 +301,7 @@ def test_a_repeated_vote_that_meets_the_server_itself_keeps_waiting(version: int
     signs = []
 
     def wait() -> None:
-        script.engine.is_read_only = True
-        stand_in.begin(script.now, script.engine)
-        script.node = stand_in
-        script.now += CRITICAL_AFTER
-        stand_in.report(script.now)
+        stay_read_only(script)
         script.act()
         signs.append((bool(client.hears(DatabaseLocked)), master.open))
         script.node = node
