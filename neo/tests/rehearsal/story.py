@@ -102,10 +102,12 @@ def upgrade(lab: Lab) -> None:
         site.expect('zope', 'neoctl deploy -n', OLDER_APPLICATIONS)
         site.follow('upgrades', 'Upgrade', 1)
         site.expect('zope', '/opt/zope/bin/neoctl --version', release)
+        _continue_backup(site)
         output = _downgrade_and_upgrade(site, release)
         _finalize(site, output.splitlines()[-1])
         # This release has no format of its own, so finalizing does not rule out the previous one.
-        _downgrade_and_upgrade(site, release)
+        if 'finalize' in _downgrade_and_upgrade(site, release):
+            raise Failure('the upgrade of a finalized cluster asks to finalize it again')
         site.finish()
 
 
@@ -196,13 +198,22 @@ def _downgrade_and_upgrade(site: Site, release: str) -> str:
     """Return the output of the upgrade. Zope runs `release` throughout."""
     site.follow('upgrades', 'Downgrade')
     _expect_release(site, PREVIOUS_RELEASE)
-    refusal = site.on('zope', '! neoctl restore --in-place -n')
+    _continue_backup(site)
+    refusal = site.on('zope', '! neoctl restore --in-place --no-history -n')
     output = site.on('zope', neoctl(advised(refusal, 'first upgrade it with `neoctl deploy`')))
     if OLDER_APPLICATIONS in output:
         raise Failure('deploy names an application that is already upgraded')
-    site.traffic.check()
     _expect_release(site, release)
+    _continue_backup(site)
     return output
+
+
+def _continue_backup(site: Site) -> None:
+    """Add to the branch that the other release wrote last, and compare it with the cluster."""
+    site.traffic.check()
+    site.back_up()
+    check, = site.lab.manual.block('backups', 'Verify a backup')
+    site.expect(HOSTS[-1], check, 'branch 1 equals cluster main')
 
 
 def _finalize(site: Site, advice: str) -> None:
