@@ -11,34 +11,28 @@ from .bench import BENCH
 
 sys.path.insert(0, str(BENCH.parent))
 try:
+    from benchmarks.exemptions import exempt_rows
     from benchmarks.peers import BenchError
     from benchmarks.release import page
     from benchmarks.release.command import Comparison
-    from benchmarks.release.judging import STUDENT, Verdict, is_explained, judge
+    from benchmarks.release.judging import STUDENT, Verdict, judge
     from benchmarks.release.results import NOW, PREVIOUS, Results, fingerprint
     from benchmarks.release.tables import FAILURES, FEW_SAMPLES, RATE, TABLES, TIME
     from benchmarks.release.trials import BENCHMARKS
     from benchmarks.release.verdicts import findings, report
+    from benchmarks.server import NEOServer
 finally:
     sys.path.remove(str(BENCH.parent))
 
 ROWS = [row for table in TABLES for row in table.rows]
-CHANGES = '''Changes
-=======
+EXEMPTIONS = """
+["3.0"]
+"From a FileStorage with blobs" = "Each blob is verified."
+"From another cluster" = " "
 
-3.1 (unreleased)
-----------------
-
-- "From a FileStorage with
-  blobs" takes longer, because each blob is verified.
-- "From another cluster" takes longer.
-- Imports are faster, because they are batched.
-
-3.0 (2030-01-01, commit 12345678)
----------------------------------
-
-- "From a FileStorage" takes longer, because it is verified.
-'''
+["2.9"]
+"From a FileStorage" = "It is verified."
+"""
 
 
 def final_verdict(random, slowdown, noise, most, scale):
@@ -80,12 +74,11 @@ def test_costs_follow_the_direction_of_a_figure():
     assert judge([FAILURES.cost(now=2, previous=0)] * 5, FAILURES, 5) is Verdict.WORSE
 
 
-@pytest.mark.parametrize('title, expected', [
-    ('From a FileStorage with blobs', True),
-    ('From another cluster', False),            # no reason
-    ('From a FileStorage', False)])             # of an earlier release, or a part of another title
-def test_changes_must_give_the_title_and_a_reason(title, expected):
-    assert is_explained(title, CHANGES) == expected
+def test_an_exemption_needs_a_reason_and_holds_against_one_release(tmp_path):
+    path = tmp_path / 'exemptions.toml'
+    path.write_text(EXEMPTIONS)
+    assert exempt_rows(path, '3.0') == {'From a FileStorage with blobs'}
+    assert exempt_rows(path, '3.1') == set()
 
 
 def measured_moves(name, seconds, pairs):
@@ -99,10 +92,10 @@ def measured_moves(name, seconds, pairs):
     ('move-cluster', 0.5, 1, 0, 'release: nothing'),
     ('move-cluster', 2.0, 10, 1, 'release: "From another cluster"'),
     ('move-cluster', 2.0, 9, 1, 'before these were decided: "From another cluster"'),
-    ('move-file-path-blobs', 2.0, 1, 0, 'named in CHANGES')])
+    ('move-file-path-blobs', 2.0, 1, 0, 'exempt')])
 def test_the_exit_status(name, seconds, pairs, status, message, capsys):
     results = measured_moves(name, seconds, pairs)
-    assert report(findings([name], results, CHANGES)) == status
+    assert report(findings([name], results, {'From a FileStorage with blobs'})) == status
     assert message in capsys.readouterr().out
 
 
@@ -159,7 +152,7 @@ class RecordingServers:
         self._starts += not kinds
 
     def round(self, workload, kind, scale, seconds):
-        if getattr(kind, 'storages', None) != 1:
+        if getattr(kind, 'storages', None) != 1 or issubclass(kind, NEOServer):
             return [100.0]
         self.turns.append((kind.root, self._starts))
         return [50.0 if kind.root == self._slow else 100.0]
@@ -177,6 +170,17 @@ def test_a_suspect_gets_alternating_pairs_on_new_servers(minutes, pairs, verdict
     assert found == {'one': (pairs, verdict), 'three': (2, Verdict.FINE)}
     assert [root for root, _ in servers.turns[:4]] == [now, previous, previous, now]
     assert len(set(servers.turns)) == 2 * pairs
+
+
+@pytest.mark.parametrize('program, pairs', [('neomaster', None), ('neoserver', 2)])
+def test_a_server_is_compared_only_with_a_release_that_has_one(program, pairs, tmp_path):
+    (tmp_path / program).touch()
+    results = Results(None, 'code')
+    comparison = Comparison(['commit100'], {NOW: tmp_path / 'now', PREVIOUS: tmp_path}, results,
+                            SimpleNamespace(servers=RecordingServers(slow=None)))
+    comparison.run(minutes=0)
+    assert len(results.turns('commit100', 'server')) == 2
+    assert {it.cell.setup: len(it.pairs) for it in comparison.findings()}.get('server') == pairs
 
 
 def test_the_page_has_exactly_the_rows_that_are_compared():

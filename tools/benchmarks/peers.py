@@ -148,6 +148,9 @@ class Peer:
         """Its servers: each has a `name` and a `pid`."""
         return self.servers
 
+    def wait_for_backup(self):
+        """Wait until its continuous backup, if it has one, has the last commit."""
+
     def worked(self):
         """Seconds of a processor that servers and clients have used.  Only differences tell
         something: all that have ended are counted."""

@@ -68,6 +68,7 @@ class Servers:
         with peer.limit(seconds):
             figures: list[float] = workload.run(peer, *args)
             self.worked = peer.worked() - before
+        peer.wait_for_backup()          # it would slow down the next round
         return figures
 
 

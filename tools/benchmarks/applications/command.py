@@ -5,12 +5,13 @@ import sys
 import tempfile
 import time
 from argparse import Namespace
+from collections.abc import Container
 from contextlib import ExitStack
 from importlib.util import find_spec
 from pathlib import Path
 
+from ..exemptions import exempt_rows
 from ..peers import NEO, ROOT, ZEO, BenchError, of_checkout
-from ..release.judging import is_explained
 from .judging import Verdict, judge
 from .report import Results, as_json, print_table
 from .results import Row
@@ -42,12 +43,12 @@ def groups_of(names: list[str]) -> list[list[str]]:
 class Comparison:
 
     def __init__(self, names: list[str], sides: list[Side], sql: SqlDatabases, quick: bool,
-                 changes: str | None) -> None:
+                 exempt: Container[str]) -> None:
         self.results: Results = {name: {side.name: {} for side in sides} for name in names}
         self._sides = sides
         self._sql = sql
         self._quick = quick
-        self._changes = changes
+        self._exempt = exempt
         self._began = time.monotonic()
 
     def run(self) -> None:
@@ -67,11 +68,8 @@ class Comparison:
 
     def verdicts(self, name: str) -> dict[str, Verdict]:
         sides = self.results[name]
-        explained = [kind for kind in sides[MEASURED] if self._is_explained(name, kind)]
+        explained = [kind for kind in sides[MEASURED] if '%s: %s' % (name, kind) in self._exempt]
         return judge(sides[MEASURED], sides[EARLIER], explained, SHAPES[name].accepted_waits)
-
-    def _is_explained(self, name: str, kind: str) -> bool:
-        return self._changes is not None and is_explained('%s: %s' % (name, kind), self._changes)
 
     def _needs_another_turn(self, name: str) -> bool:
         verdicts = self.verdicts(name).values()
@@ -107,12 +105,12 @@ def applications(options: Namespace) -> int:
     # Hundreds of processes start, and each would compile its modules again.
     os.environ.pop('PYTHONDONTWRITEBYTECODE', None)
     measured = options.measure or ROOT
-    changes = (ROOT / 'CHANGES').read_text() if options.reads_changes else None
+    exempt = exempt_rows() if options.has_exemptions else set()
     with ExitStack() as stack:
         directory = stack.enter_context(tempfile.TemporaryDirectory(prefix='bench-'))
         sql = SqlDatabases(Path(directory), stack)
         sides = _sides(measured, options.against, 'zeo' in options.peers, stack)
-        comparison = Comparison(options.workloads, sides, sql, options.quick, changes)
+        comparison = Comparison(options.workloads, sides, sql, options.quick, exempt)
         comparison.run()
 
     results = comparison.results
@@ -126,7 +124,7 @@ def applications(options: Namespace) -> int:
         print_table(results, verdicts)
         print()
         if named:
-            print('Worse, and named in CHANGES: %s' % ', '.join(named))
+            print('Worse, but exempt: %s' % ', '.join(named))
         heading = 'Otherwise worse' if named else 'Worse'
         print('%s than the earlier commit: %s' % (heading, ', '.join(worse) or 'nothing'))
     return int(bool(worse))

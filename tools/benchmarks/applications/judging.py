@@ -20,7 +20,7 @@ SIGNIFICANT_P = 0.001
 MEDIAN_MARGIN = 0.05        # seconds
 SLOWEST_MARGIN = 0.5
 TRADE_FAILURE_SHARE = 0.02
-EXCUSED_FAILURE_SHARE = 0.2     # of its requests: so many more may fail in a row that CHANGES names
+EXCUSED_FAILURE_SHARE = 0.2     # of its requests: so many more may fail in an exempt row
 
 
 class Bounds(NamedTuple):
@@ -51,7 +51,7 @@ class Verdict(NamedTuple):
     trade: str
     is_worse: bool
     needs_another_turn: bool
-    is_explained: bool = False      # it would be worse, but CHANGES gives the reason
+    is_explained: bool = False      # it would be worse, but it is exempt
 
 
 def judge(measured: Rows, earlier: Rows, explained: Container[str] = (),
@@ -76,7 +76,7 @@ def judge(measured: Rows, earlier: Rows, explained: Container[str] = (),
 
 
 def _excuse(verdict: Verdict, measured: Row, earlier: Row) -> Verdict:
-    """Return the verdict for a worse row that CHANGES names."""
+    """Return the verdict for a worse row that is exempt."""
     fails_often = measured.failure_share > earlier.failure_share + EXCUSED_FAILURE_SHARE
     rate = _lower_rate(measured, earlier, TRADED.rate)
     stalls = _new_stalls(measured, earlier, TRADED.slowest)

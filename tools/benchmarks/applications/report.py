@@ -42,7 +42,7 @@ def _remarks(verdict: Verdict) -> list[str]:
         if verdict.is_worse and finding.is_significant:
             remarks.append('WORSE: ' + finding.text)
         elif verdict.is_explained and finding.is_significant:
-            remarks.append('worse, and named in CHANGES: ' + finding.text)
+            remarks.append('worse, but exempt: ' + finding.text)
         else:
             remarks.append('not confirmed: ' + finding.text)
     return remarks

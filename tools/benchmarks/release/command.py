@@ -8,16 +8,16 @@ from importlib.util import find_spec
 from pathlib import Path
 
 from ..checkouts import compile_modules
+from ..exemptions import exempt_rows
 from ..peers import ROOT, BenchError, of_checkout
 from ..scaling import setting, surrounded
 from . import page
 from .judging import Verdict
 from .results import NOW, PREVIOUS, Results, fingerprint
-from .trials import BENCHMARKS, SETUPS, Kind, Shared, is_neo, newer_python
+from .trials import BENCHMARKS, SETUPS, Kind, Shared, is_compared, is_neo, newer_python
 from .verdicts import Finding, findings, report
 
 PAGE = ROOT / 'docs' / 'speed.md'
-CHANGES = ROOT / 'CHANGES'
 MINUTES = 55                # the last pair then ends within an hour
 Pass = dict[str, list[str]]         # setups, by benchmark
 
@@ -47,7 +47,7 @@ class Comparison:
             self._run_pass(suspects, deadline)
 
     def findings(self) -> list[Finding]:
-        return findings(self._names, self._results, CHANGES.read_text())
+        return findings(self._names, self._results, exempt_rows())
 
     def _missing(self) -> Pass:
         missing: Pass = {}
@@ -80,7 +80,7 @@ class Comparison:
                 self._run_turn(name, setup)
 
     def _sides(self, name: str, setup: str) -> dict[str, Kind]:
-        sides = [NOW, PREVIOUS] if is_neo(setup) else [NOW]
+        sides = [NOW, PREVIOUS] if is_compared(setup, self._roots[PREVIOUS]) else [NOW]
         kinds = {side: kind_of(setup, self._roots[side]) for side in sides}
         if surroundings := BENCHMARKS[name].surroundings:
             return {side: surrounded(kind, surroundings) for side, kind in kinds.items()}

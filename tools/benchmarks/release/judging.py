@@ -1,6 +1,5 @@
-"""Decides whether a figure is worse than with the previous release, and whether CHANGES says so."""
+"""Decides whether a figure is worse than with the previous release."""
 import math
-import re
 from enum import Enum
 from statistics import mean, stdev
 from typing import NamedTuple
@@ -54,13 +53,3 @@ def judge(costs: list[float], scale: Scale, most: int) -> Verdict:
     if mean(logs) > STUDENT[most] * standard_error:
         return Verdict.WORSE
     return Verdict.NOISY
-
-
-def is_explained(title: str, changes: str) -> bool:
-    """Return whether an entry of the newest release quotes this title, and gives a reason."""
-    newest_release = re.split(r'^\d+\.\d+ \(.*\n-+$', changes, flags=re.M)[1]
-    for entry in re.findall(r'^- .*(?:\n  .*)*', newest_release, flags=re.M):
-        text = ' '.join(entry.split())
-        if '"%s"' % title in text and 'because' in text:
-            return True
-    return False

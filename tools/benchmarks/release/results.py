@@ -14,7 +14,7 @@ NOW, PREVIOUS = 'now', 'previous'
 def fingerprint(*roots: Path) -> str:
     """Identify what the figures depend on: the machine, the products and the benchmarks.
 
-    The manual, CHANGES and the rules for judging may change after a run.
+    The manual, the exemptions and the rules for judging may change after a run.
     """
     here = Path(__file__).parent
     paths = [path for path in sorted(here.parent.rglob('*.py')) if path.parent != here]

@@ -1,6 +1,6 @@
 """The tables of docs/speed.md, in the page's order: where each figure comes from.
 
-CHANGES refers to a row by its title, so no two rows have the same.
+An exemption refers to a row by its title, so no two rows have the same.
 """
 from collections.abc import Iterator
 from typing import NamedTuple
@@ -59,6 +59,7 @@ class Table(NamedTuple):
                 yield Cell(row, column)
 
 
+SERVER = Column('`neoserver`', 'server')
 ONE = Column('NEO, one storage', 'one')
 THREE = Column('NEO, three with a replica', 'three')
 OTHERS = [Column('ZEO', 'zeo'), Column('RelStorage', 'postgresql')]
@@ -77,7 +78,7 @@ def copying_jobs(benchmark: str, database: str) -> list[Row]:
     return [Row('%s, %s' % (title, database), benchmark, job) for job, title in titles.items()]
 
 
-PLONE = Table([ONE, THREE, *OTHERS, Column('FileStorage in Zope', 'file')], [
+PLONE = Table([SERVER, ONE, THREE, *OTHERS, Column('FileStorage in Zope', 'file')], [
     Row('A page with empty caches, ms', 'plone-pages', 'Plone, cold page'),
     Row('The same page again, ms', 'plone-pages', 'Plone, warm page'),
     Row('An edit, ms', 'plone-edits', 'Plone, edit'),
@@ -100,6 +101,8 @@ OVERLOAD = Table([THREE, *OTHERS], [
         FEW_SAMPLES),
     Row("A visitor's page meanwhile, 95th percentile, s", 'beside-editors',
         'visitors: pages: p95 (s)', FEW_SAMPLES),
+    Row('The same with a Zope only for visitors, s', 'beside-editors',
+        'reading-zope: pages: p95 (s)', FEW_SAMPLES),
     Row('Failed renames of a folder of 30 items, of 2', 'beside-editors',
         'renames: renames: failed', FAILURES_OF_TWO),
     Row('Failed batches of an import, of 2', 'beside-editors', 'import: batches: failed',
@@ -112,7 +115,7 @@ COUNTER = '4 processes increment one counter'
 CONSECUTIVE = 'cold reads of consecutive oids'
 NEW_PAGE = 'loads of a cold page, never seen'
 
-READS_AND_COMMITS = Table([ONE, THREE, *OTHERS], [
+READS_AND_COMMITS = Table([SERVER, ONE, THREE, *OTHERS], [
     Row('Commit of one object, ms', 'commit', COMMIT),
     Row('Commits of 100 objects, objects/s', 'commit100', 'commits of 100 objects of 1 KiB', RATE),
     Row('8 processes commit 10 objects each, commits/s', 'concurrent',
@@ -186,6 +189,14 @@ OTHER_BACKUPS = Table([Column('Time, s')], [
     Row('Full backup into a bucket', 'other-backups', 'backup into a bucket'),
     Row('Restore from that bucket', 'other-backups', 'restore from a bucket')])
 
+RESTORES = Table([SERVER, Column('`pg_dump`, `pg_restore`', 'postgresql')], [
+    Row('A full backup, s', 'restores', 'backup'),
+    Row('Its size, MB', 'restores', 'size', SIZE),
+    Row('Restore on an empty volume, s', 'restores', 'lost volume'),
+    Row('Going back a day, s', 'restores', 'going back'),
+    Row('The site is stopped for that, s', 'restores', 'going back: stop', SHORT_COMMAND),
+    Row('And for undoing it, s', 'restores', 'undoing: stop', SHORT_COMMAND)])
+
 FAILOVER = Table([Column('NEO')], [
     Row('Pause after a storage is killed, ms', 'redundancy', 'storage killed (ms)', PAUSE_IN_MS),
     Row('Pause after the primary is killed, ms', 'redundancy', 'primary killed (ms)', PAUSE_IN_MS),
@@ -199,4 +210,4 @@ FAILOVER = Table([Column('NEO')], [
     Row('Pause in a switchover, at most, s', 'switchover', 'pause, most (s)', PAUSE)])
 
 TABLES = [PLONE, NORMAL_LOAD, OVERLOAD, READS_AND_COMMITS, FEATURES, CAPACITY, MAINTENANCE,
-          INVESTIGATIONS, MIGRATIONS, BACKUPS, OTHER_BACKUPS, FAILOVER]
+          INVESTIGATIONS, MIGRATIONS, BACKUPS, OTHER_BACKUPS, RESTORES, FAILOVER]

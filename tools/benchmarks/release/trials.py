@@ -18,7 +18,11 @@ from ..content import backups
 from ..content.plone import ZOPE
 from ..editors import command as editors
 from ..peers import NEO, NEOTLS, ROOT, ZEO, BenchError, InProcess, NEOMySQL, Peer
+from ..restores import command as restores
+from ..restores import site
+from ..restores.sites import NEOSite, PostgreSQLSite
 from ..rounds import Servers
+from ..server import NEOServer
 
 T = TypeVar('T')
 Kind = type[Peer]
@@ -26,6 +30,7 @@ Figures = dict[str, float]
 SQLITE_RECORDS = 200_000            # of 500 bytes
 MARIADB_RECORDS = 100_000
 BUFFER_POOL = 64                    # MiB
+SITE = 100                          # MB that are backed up and restored
 EDITS = 100                         # requests on the busy site
 ROUNDS = 2                          # of its renames, uploads and import batches
 
@@ -33,6 +38,7 @@ SETUPS: dict[str, Kind] = {
     'one': scaling.cluster(scaling.Shape(1), ROOT),
     'three': scaling.cluster(scaling.Shape(3, 1), ROOT),
     'twelve': scaling.cluster(scaling.Shape(12, 1), ROOT),
+    'server': NEOServer,
     'tls': NEOTLS,
     'mariadb': NEOMySQL,
     'zeo': ZEO,
@@ -69,6 +75,13 @@ class Benchmark(NamedTuple):
 
 def is_neo(setup: str) -> bool:
     return issubclass(SETUPS[setup], NEO)
+
+
+def is_compared(setup: str, previous: Path) -> bool:
+    """Return whether the previous release can run this setup too."""
+    if setup == 'server':
+        return (previous / 'neoserver').exists()
+    return is_neo(setup)
 
 
 # -- clients and Plone's requests -----------------------------------------------------------------
@@ -149,6 +162,22 @@ def run_other_backups(kind: Kind, shared: Shared) -> Figures:
     return backups.other_kinds(shared.servers.of(kind))
 
 
+def run_restores(kind: Any, shared: Shared) -> Figures:
+    source = shared.once(site.written, SITE)
+    with kind() as peer:
+        if not isinstance(peer, NEOServer):
+            postgresql = PostgreSQLSite(peer, source)
+            seconds = postgresql.restore()
+            return {'backup': postgresql.backup.seconds, 'size': postgresql.backup.size / site.MB,
+                    'lost volume': seconds, 'going back': seconds}
+        neo = NEOSite(peer, source, restores.DAY, logs=None)
+        figures = {'backup': neo.backup.seconds, 'size': neo.backup.size / site.MB,
+                   'lost volume': neo.lose_volume_and_restore()}
+        back, undone = neo.go_back_and_undo()
+        return figures | {'going back': back.whole_command, 'going back: stop': back.seconds,
+                          'undoing: stop': undone.seconds}
+
+
 # -- failures -------------------------------------------------------------------------------------
 def run_tool(python: Path | str, root: Path, *arguments: str) -> Any:
     """Return what tools/bench of this checkout reports."""
@@ -167,7 +196,8 @@ def run_own_tool(arguments: list[str], kind: Kind, shared: Shared) -> Figures:
     return figures
 
 
-ALL = 'one', 'three', 'zeo', 'postgresql'
+CLUSTERS = 'one', 'three', 'zeo', 'postgresql'
+ALL = *CLUSTERS, 'server'
 BUSY = 'three', 'zeo', 'postgresql'
 COPYING_JOBS = ['import', 'backup', 'restore', 'rebuild', 'check', 'pack']
 # Neighbours share the servers of the setups that they have in common.
@@ -177,7 +207,7 @@ BENCHMARKS = {
     'commit': scaling_row('commit', *ALL, 'tls', 'mariadb'),
     **{name: scaling_row(name, *ALL) for name in (
         'random', 'commit100', 'concurrent', 'counter', 'blobs-1m', 'beside-blobs')},
-    **{name: scaling_row(name, *ALL, pairs=1) for name in scaling.GROUPS['links']},
+    **{name: scaling_row(name, *CLUSTERS, pairs=1) for name in scaling.GROUPS['links']},
     'primary': scaling_row('primary', 'one', pairs=1),
     'capacity': scaling_row('capacity', 'three', 'twelve', pairs=1),
     'scattered': scaling_row('scattered', 'three', 'twelve', pairs=1),
@@ -186,9 +216,11 @@ BENCHMARKS = {
     'plone-files': scaling_row('plone-files', *ALL, pairs=1),
     'plone-backup': scaling_row('plone-backup', 'one', 'repozo', 'repozo-z', pairs=1, most=5),
     'other-backups': Benchmark(run_other_backups, ('one',), 1, 5, backups.WithHistory),
+    'restores': Benchmark(run_restores, ('server', 'postgresql'), 1, 5),
     'editors': Benchmark(partial(run_editors, ['normal', 'edits']), BUSY, 1, 5),
     'beside-editors': Benchmark(
-        partial(run_editors, ['visitors', 'renames', 'uploads', 'import']), BUSY, 1, 5),
+        partial(run_editors, ['visitors', 'reading-zope', 'renames', 'uploads', 'import']),
+        BUSY, 1, 5),
     'maintenance': Benchmark(
         partial(run_maintenance, SQLITE_RECORDS, list(growth.JOBS)), ('one', 'file'), 1, 5),
     'maintenance-mariadb': Benchmark(

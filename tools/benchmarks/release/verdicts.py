@@ -1,12 +1,14 @@
 """The verdict on each of NEO's figures, and the report."""
+from collections.abc import Container
 from statistics import median
 from typing import NamedTuple
 
-from .judging import Verdict, is_explained, judge, mean_cost
+from ..exemptions import FILE
+from .judging import Verdict, judge, mean_cost
 from .page import rounded
 from .results import NOW, PREVIOUS, Results
 from .tables import TABLES, Cell
-from .trials import BENCHMARKS, is_neo
+from .trials import BENCHMARKS
 
 
 class Finding(NamedTuple):
@@ -30,19 +32,19 @@ class Finding(NamedTuple):
         now, previous = (rounded(median(values)) for values in zip(*self.pairs))
         return '%-62s %-25s %7s %7s %5.2f %3d  %s' % (
             self.cell.row.title, self.cell.column.title, now, previous, mean_cost(self.costs),
-            len(self.pairs), 'named in CHANGES' if self.is_explained else self.verdict.value)
+            len(self.pairs), 'exempt' if self.is_explained else self.verdict.value)
 
 
-def findings(names: list[str], results: Results, changes: str) -> list[Finding]:
+def findings(names: list[str], results: Results, exempt: Container[str]) -> list[Finding]:
     """Return a finding for each figure of these benchmarks that has been compared."""
     found = []
     for cell in (cell for table in TABLES for cell in table.cells()):
-        if cell.row.benchmark not in names or not is_neo(cell.setup):
+        if cell.row.benchmark not in names:
             continue
         pairs = [(turn[NOW][cell.figure], turn[PREVIOUS][cell.figure])
-                 for turn in results.turns(cell.row.benchmark, cell.setup)]
+                 for turn in results.turns(cell.row.benchmark, cell.setup) if PREVIOUS in turn]
         if pairs:
-            found.append(Finding(cell, pairs, is_explained(cell.row.title, changes)))
+            found.append(Finding(cell, pairs, cell.row.title in exempt))
     return found
 
 
@@ -56,8 +58,7 @@ def report(found: list[Finding]) -> int:
     print('\nSlower, but within its noise: %s' % (titles(found, Verdict.NOISY) or 'nothing'))
     print('Worse than the previous release: %s' % (worse or 'nothing'))
     if worse:
-        print('Fix that, or give each row an entry in CHANGES that quotes its title and gives the'
-              ' reason, with "because".')
+        print('Fix that, or give the reason in tools/benchmarks/%s.' % FILE.name)
     if undecided:
         print('The time ran out before these were decided: %s\nWith --resume, the same command'
               ' continues.' % undecided)

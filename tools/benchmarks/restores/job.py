@@ -9,13 +9,14 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from ..peers import NEO, BenchError, end_with_parent
+from ..server import NEOServer
 
 from neo.restoring.in_place.target import ACTIONS
 from neo.restoring.procedure import Method
 from neo.setup.bundles.config_files import BACKUP_JOB
 from neo.setup.install.job_process import CONSENT, QUESTION
 
-UNDO = 'To undo the restore, run `neoctl restore --in-place '
+UNDO = 'To undo the restore, run `neoctl '
 
 
 def configure(peer: NEO) -> list[str]:
@@ -43,22 +44,24 @@ class Job:
         raise BenchError('the restore has not said %r:\n%s' % (beginning, self.transcript()))
 
     def accept(self, method: Method) -> None:
-        """Let the restore finish, provided that its question names this method."""
-        action = ACTIONS[method]
-        if 'it would be %s to ' % action not in self.read_until(QUESTION):
-            raise BenchError('the site would not be %s:\n%s' % (action, self.transcript()))
+        """Let the restore finish, and check that its question has named this method."""
         assert self._process.stdin is not None
-        self._process.stdin.write(CONSENT)
-        self._process.stdin.flush()
-        list(self._read())
+        for line in self._read():
+            if line.startswith(QUESTION):       # with -y, neoctl answers by itself
+                self._process.stdin.write(CONSENT)
+                self._process.stdin.flush()
         if self._process.wait():
             raise BenchError('the restore has failed:\n' + self.transcript())
+        action = ACTIONS[method]
+        if 'it would be %s to ' % action not in self.transcript():
+            raise BenchError('the site was not %s:\n%s' % (action, self.transcript()))
 
     def undoing(self) -> list[str]:
         """Return the options that undo this restore."""
         for _, line in self.lines:
             if line.startswith(UNDO):
-                return shlex.split(line.removeprefix(UNDO).partition('`')[0])
+                command = line.split('`')[1]
+                return shlex.split(command.partition('--in-place')[2])
         raise BenchError('the restore cannot be undone:\n' + self.transcript())
 
     def note(self, event: str) -> float:
@@ -79,7 +82,10 @@ class Job:
 
 @contextmanager
 def in_place(peer: NEO, *options: str) -> Iterator[Job]:
-    command = [sys.executable, '-u', '-m', BACKUP_JOB, *configure(peer), '--in-place', *options]
+    if isinstance(peer, NEOServer):
+        command = [*peer.neoctl, 'restore', '--in-place', '-y', *options]
+    else:
+        command = [sys.executable, '-u', '-m', BACKUP_JOB, *configure(peer), '--in-place', *options]
     # `-m` finds the package in the working directory.
     with subprocess.Popen(command, cwd=peer.root, text=True, stdin=subprocess.PIPE,
                           stdout=subprocess.PIPE, stderr=subprocess.STDOUT,

@@ -1,13 +1,13 @@
 """The same site on NEO and on PostgreSQL, and the seconds that each kind of restore takes."""
 import os
-import shutil
 import sys
 import time
 from pathlib import Path
 from typing import NamedTuple
 
-from ..content.backups import import_once, run
+from ..content.backups import import_once, run, size_of
 from ..peers import NEO, BenchError, Peer, RelStoragePostgreSQL
+from ..server import NEOServer
 from .job import Job, configure, in_place
 from .site import Source
 
@@ -24,6 +24,11 @@ def check_state(peer: Peer, expected: str) -> None:
         raise BenchError('%s has the wrong state after a restore' % peer.name)
 
 
+class Backup(NamedTuple):
+    seconds: float
+    size: int
+
+
 class PostgreSQLSite:
 
     def __init__(self, peer: RelStoragePostgreSQL, source: Source) -> None:
@@ -32,7 +37,11 @@ class PostgreSQLSite:
         self._server = peer.server
         self._state = source.state
         peer.ask('copy_blobs', source.path, source.blobs)
+        self._settle()
+        began = time.perf_counter()
         self._server.run('pg_dump', '--format=custom', '--file=dump', 'bench')
+        self.backup = Backup(time.perf_counter() - began,
+                             os.path.getsize(Path(self._server.directory, 'dump')))
 
     def restore(self) -> float:
         self._server.run('dropdb', '--force', 'bench')
@@ -42,9 +51,13 @@ class PostgreSQLSite:
         self._server.run('pg_restore', '--dbname=bench', 'dump')
         seconds = time.perf_counter() - began
         check_state(self._peer, self._state)
-        # Or the server would write and analyze its tables while NEO is measured.
-        self._server.run('psql', '--command=VACUUM ANALYZE', '--command=CHECKPOINT', 'bench')
+        self._settle()
         return seconds
+
+    def _settle(self) -> None:
+        """Or the server would write and analyze its tables during the next measurement."""
+        self._server.run('psql', '--command=VACUUM ANALYZE', '--command=CHECKPOINT', 'bench')
+        os.sync()
 
 
 class Stop(NamedTuple):
@@ -66,7 +79,10 @@ class NEOSite:
         import_once(peer, source.path.parent)
         _back_up(peer)
         # The site's own backup grows with each round.
-        self._first_backup = shutil.copytree(Path(peer.dir, 'backup'), Path(peer.dir, 'first'))
+        self._first_backup = Path(peer.dir, 'first')
+        seconds = run(sys.executable, peer.root / 'neobackup', self._first_backup,
+                      '-m', peer.address, '-c', 'bench')
+        self.backup = Backup(seconds, size_of(self._first_backup))
 
     def go_back_and_undo(self) -> tuple[Stop, Stop]:
         peer = self._peer
@@ -104,6 +120,15 @@ class NEOSite:
         with type(self._peer)(self._peer.profiler) as empty:
             return self._restore_into(empty)
 
+    def lose_volume_and_restore(self) -> float:
+        assert isinstance(self._peer, NEOServer)
+        state = self._peer.ask('state_with_blobs')
+        self._peer.wait_for_backup()
+        self._peer.replace_volume()
+        seconds = run(*self._peer.neoctl, 'restore', '--in-place', '-y')
+        check_state(self._peer, state)
+        return seconds
+
     def erase_and_restore(self) -> float:
         """Go back to a state below a pack, in a copy of the site without applications."""
         with type(self._peer)(self._peer.profiler) as peer:
@@ -134,4 +159,7 @@ class NEOSite:
 
 
 def _back_up(peer: NEO, *options: str) -> None:
-    run(sys.executable, peer.root / 'neobackup', *configure(peer), *options)
+    if isinstance(peer, NEOServer):
+        peer.wait_for_backup()
+    else:
+        run(sys.executable, peer.root / 'neobackup', *configure(peer), *options)
