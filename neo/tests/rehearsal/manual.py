@@ -7,7 +7,7 @@ from .cache import Failure
 
 HEADING = re.compile(r'^#+ (.+)$|^(\w.*)\n[=-]{3,}$', re.M)
 FENCED = r'^ *```(?P<language>\w*)\n(?P<fenced>(?s:.*?))^ *```$'
-INDENTED = r'(?<=\n\n)(?P<indented>(?: {4,}\S.*\n)+)'
+INDENTED = r'(?<!code:: diff\n\n)(?<=\n\n)(?P<indented>(?: {4,}\S.*\n)+)'
 BLOCK = re.compile(FENCED + '|' + INDENTED, re.M)
 PROMPT = re.compile(r'\w+\$ ')
 
