@@ -1,1 +1,1 @@
-"""The commands: one main() each."""
+"""The programs, and the helpers that only they use."""
