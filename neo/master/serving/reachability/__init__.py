@@ -1,1 +1,1 @@
-"""Nodes that run but cannot be reached."""
+"""Nodes that run but are slow, or cannot be reached."""
