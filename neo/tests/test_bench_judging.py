@@ -7,6 +7,7 @@ from .bench import BENCH
 
 sys.path.insert(0, str(BENCH.parent))
 try:
+    from benchmarks.applications.command import EARLIER, MEASURED, Comparison
     from benchmarks.applications.judging import MAX_TURNS, fisher_test, judge
     from benchmarks.applications.results import Request, Row, Turn
 finally:
@@ -100,7 +101,7 @@ def test_a_kind_that_starves_fails_although_the_sum_improves():
     assert verdicts['session'].is_worse
 
 
-def test_changes_excuses_only_the_row_that_it_names():
+def test_an_exemption_excuses_only_its_row():
     earlier = {'edit': Row([turn()] * 2), 'batch': Row([turn()] * 2)}
     measured = {'edit': Row([WORSE['fail']] * 2), 'batch': Row([WORSE['fail']] * 2)}
     verdicts = judge(measured, earlier, explained=['edit'])
@@ -109,10 +110,19 @@ def test_changes_excuses_only_the_row_that_it_names():
     assert verdicts['batch'].is_worse
 
 
+def test_an_exemption_names_the_application():
+    comparison = Comparison(['mail', 'sessions'], [], None, False, exempt={'mail: edit'})
+    for sides in comparison.results.values():
+        sides[MEASURED] = {'edit': Row([WORSE['fail']] * 2)}
+        sides[EARLIER] = {'edit': Row([turn()] * 2)}
+    assert not comparison.verdicts('mail')['edit'].is_worse
+    assert comparison.verdicts('sessions')['edit'].is_worse
+
+
 @pytest.mark.parametrize('measured', [
     turn(violation='an old title'), turn(successes=80), turn(failures=60), turn(stall=5),
 ], ids=['invariant', 'rate', 'failures', 'stalls'])
-def test_what_changes_cannot_excuse(measured):
+def test_what_an_exemption_cannot_excuse(measured):
     earlier = {'edit': Row([turn()] * 2)}
     assert judge({'edit': Row([measured] * 2)}, earlier, explained=['edit'])['edit'].is_worse
 

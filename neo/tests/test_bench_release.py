@@ -18,7 +18,7 @@ try:
     from benchmarks.release.judging import STUDENT, Verdict, judge
     from benchmarks.release.results import NOW, PREVIOUS, Results, fingerprint
     from benchmarks.release.tables import FAILURES, FEW_SAMPLES, RATE, TABLES, TIME
-    from benchmarks.release.trials import BENCHMARKS
+    from benchmarks.release.trials import BENCHMARKS, SETUPS, is_compared
     from benchmarks.release.verdicts import findings, report
     from benchmarks.server import NEOServer
 finally:
@@ -181,6 +181,21 @@ def test_a_server_is_compared_only_with_a_release_that_has_one(program, pairs, t
     comparison.run(minutes=0)
     assert len(results.turns('commit100', 'server')) == 2
     assert {it.cell.setup: len(it.pairs) for it in comparison.findings()}.get('server') == pairs
+
+
+def test_all_other_setups_of_neo_are_compared(tmp_path):
+    compared = {setup for setup in SETUPS if is_compared(setup, tmp_path)}
+    assert compared == {'one', 'three', 'twelve', 'tls', 'mariadb'}
+
+
+def test_an_exempt_row_gets_no_further_pairs(tmp_path):
+    now = tmp_path / 'now'
+    comparison = Comparison(['commit100'], {NOW: now, PREVIOUS: tmp_path}, Results(None, 'code'),
+                            SimpleNamespace(servers=RecordingServers(slow=now)),
+                            exempt={'Commits of 100 objects, objects/s'})
+    comparison.run(minutes=10)
+    assert [len(it.pairs) for it in comparison.findings()] == [2, 2]
+    assert report(comparison.findings()) == 0
 
 
 def test_the_page_has_exactly_the_rows_that_are_compared():

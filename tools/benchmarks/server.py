@@ -5,6 +5,8 @@ from contextlib import closing
 from pathlib import Path
 from random import SystemRandom
 
+from ZODB.utils import z64
+
 from .peers import COMPLETE_WITHIN, NEO, STARTED_WITHIN, STOPPED_WITHIN, BenchError
 
 from neo.client.Storage import Storage
@@ -47,8 +49,11 @@ class NEOServer(NEO):
 
     def wait_for_backup(self) -> None:
         with closing(Storage(self.address, 'bench', read_only=True)) as storage:
-            last = storage.lastTransaction().hex()
-        if not poll(lambda: any(self.backup.rglob('*-%s.neobackup' % last)), COMPLETE_WITHIN):
+            last = storage.lastTransaction()
+        if last == z64:
+            return
+        name = '*-%s.neobackup' % last.hex()
+        if not poll(lambda: any(self.backup.rglob(name)), COMPLETE_WITHIN):
             raise BenchError('the backup of the neoserver does not catch up')
 
     def _serve(self) -> None:

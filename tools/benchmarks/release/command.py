@@ -3,6 +3,7 @@ import os
 import sys
 import time
 from argparse import Namespace
+from collections.abc import Container
 from functools import cache
 from importlib.util import find_spec
 from pathlib import Path
@@ -31,7 +32,8 @@ def kind_of(setup: str, root: Path) -> Kind:
 class Comparison:
 
     def __init__(self, names: list[str], roots: dict[str, Path], results: Results,
-                 shared: Shared) -> None:
+                 shared: Shared, exempt: Container[str] = ()) -> None:
+        self._exempt = exempt
         self._names = names
         self._roots = roots
         self._results = results
@@ -47,7 +49,7 @@ class Comparison:
             self._run_pass(suspects, deadline)
 
     def findings(self) -> list[Finding]:
-        return findings(self._names, self._results, exempt_rows())
+        return findings(self._names, self._results, self._exempt)
 
     def _missing(self) -> Pass:
         missing: Pass = {}
@@ -124,7 +126,7 @@ def release(options: Namespace) -> int:
         compile_modules(root)
     results = Results(options.resume, fingerprint(*roots.values()))
     with Shared() as shared:
-        comparison = Comparison(names, roots, results, shared)
+        comparison = Comparison(names, roots, results, shared, exempt_rows())
         comparison.run(MINUTES if options.minutes is None else options.minutes)
     print(setting())
     status = report(comparison.findings())

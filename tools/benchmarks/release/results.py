@@ -48,7 +48,7 @@ class Results:
             self._turns = saved['turns']
 
     def turns(self, benchmark: str, setup: str) -> list[dict[str, Figures]]:
-        """Return the figures of each turn, by side.  Only NEO has the side PREVIOUS."""
+        """Return the figures of each turn, by side.  Only compared setups have PREVIOUS."""
         return self._turns.get('%s, %s' % (benchmark, setup), [])
 
     def add(self, benchmark: str, setup: str, sides: dict[str, Figures]) -> None:

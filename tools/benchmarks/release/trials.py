@@ -33,6 +33,9 @@ BUFFER_POOL = 64                    # MiB
 SITE = 100                          # MB that are backed up and restored
 EDITS = 100                         # requests on the busy site
 ROUNDS = 2                          # of its renames, uploads and import batches
+# A continuous backup wakes up every 2 s, so it would miss a usual round of these.
+WRITING = 'commit', 'commit100', 'concurrent', 'counter', 'blobs-1m'
+BACKED_UP_LENGTH = 15               # usual rounds
 
 SETUPS: dict[str, Kind] = {
     'one': scaling.cluster(scaling.Shape(1), ROOT),
@@ -89,7 +92,8 @@ def run_row(name: str, kind: Kind, shared: Shared) -> Figures:
     row = scaling.ROWS[name]
     if row.prepare:
         row.prepare()
-    values = shared.servers.round(row.workload, kind, lambda count: count // scaling.PART,
+    length = BACKED_UP_LENGTH if issubclass(kind, NEOServer) and name in WRITING else 1
+    values = shared.servers.round(row.workload, kind, lambda count: count * length // scaling.PART,
                                   row.limit)
     return {title: value for (title, _), value in zip(row.workload.figures, values, strict=True)}
 
@@ -169,7 +173,7 @@ def run_restores(kind: Any, shared: Shared) -> Figures:
             postgresql = PostgreSQLSite(peer, source)
             seconds = postgresql.restore()
             return {'backup': postgresql.backup.seconds, 'size': postgresql.backup.size / site.MB,
-                    'lost volume': seconds, 'going back': seconds}
+                    'lost volume': seconds, 'going back': seconds, 'going back: stop': seconds}
         neo = NEOSite(peer, source, restores.DAY, logs=None)
         figures = {'backup': neo.backup.seconds, 'size': neo.backup.size / site.MB,
                    'lost volume': neo.lose_volume_and_restore()}

@@ -40,6 +40,7 @@ class PostgreSQLSite:
         self._settle()
         began = time.perf_counter()
         self._server.run('pg_dump', '--format=custom', '--file=dump', 'bench')
+        os.sync()
         self.backup = Backup(time.perf_counter() - began,
                              os.path.getsize(Path(self._server.directory, 'dump')))
 
@@ -49,6 +50,7 @@ class PostgreSQLSite:
         os.sync()
         began = time.perf_counter()
         self._server.run('pg_restore', '--dbname=bench', 'dump')
+        os.sync()
         seconds = time.perf_counter() - began
         check_state(self._peer, self._state)
         self._settle()
@@ -159,6 +161,7 @@ class NEOSite:
 
 
 def _back_up(peer: NEO, *options: str) -> None:
+    """A neoserver backs up by itself, and takes no options for that."""
     if isinstance(peer, NEOServer):
         peer.wait_for_backup()
     else:
