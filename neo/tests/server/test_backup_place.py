@@ -100,6 +100,7 @@ def test_a_takeover_that_fails_changes_no_standing(volume, backup):
     (backup / WRITER).chmod(0o500)
     with as_everybody(), pytest.raises(PermissionError):
         new.claim(new.writer.read())
+    (backup / WRITER).chmod(0o700)
     assert (standing(production), standing(new)) == (Standing.OWN, Standing.FOREIGN)
 
 

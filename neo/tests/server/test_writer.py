@@ -70,6 +70,7 @@ def test_writes_that_fail_or_arrive_late_keep_the_writer(volume, backup, tmp_pat
     (backup / 'writer').chmod(0o500)
     with as_everybody(), pytest.raises(PermissionError):
         writer.beat(record)
+    (backup / 'writer').chmod(0o700)
     assert standing(writer) is standing(elsewhere) is Standing.OWN
 
 
