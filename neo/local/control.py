@@ -19,7 +19,8 @@ ROOT = 0
 # Requests.
 HEALTH = 'health'
 DESCRIBE = 'describe'
-PAUSE = 'pause'                 # the backup, until the connection is closed
+PAUSE = 'pause'                 # the backup, until the connection is closed; `by` names the command
+RESUME = 'resume'               # the backup, which this connection has paused
 SET_ASIDE = 'set aside'         # the files of the nodes, which then create a new cluster
 ADMIT = 'admit'                 # applications, after a restore
 ACCEPT = 'accept'               # this data as the site, in place of the one in the backup
@@ -110,9 +111,9 @@ class Control:
     def close(self) -> None:
         self._socket.close()
 
-    def ask(self, request: str) -> Message:
+    def ask(self, request: str, **fields: object) -> Message:
         try:
-            send(self._socket, {'request': request})
+            send(self._socket, {'request': request, **fields})
             answer = receive(self._socket)
         except OSError as error:
             raise ControlError('neoserver does not answer: %s' % error) from error

@@ -15,6 +15,7 @@ class Caller:
         connection.setblocking(False)
         self.socket = connection
         self.is_closed = False
+        self.command = 'another command'        # until it gives its name
         self.is_trusted = control.user_of(connection) in (control.ROOT, os.geteuid())
 
     def answer(self, **message: object) -> None:
@@ -25,7 +26,9 @@ class Caller:
         try:
             message = control.receive(self.socket)
             if message is not None:
-                return str(message['request'])
+                request = str(message['request'])
+                self.command = str(message.get('by', self.command))
+                return request
         except BlockingIOError:
             return None
         except (OSError, ValueError, TypeError, KeyError):

@@ -36,6 +36,7 @@ STOP_SIGNALS = signal.SIGTERM, signal.SIGINT, signal.SIGQUIT
 FAILING = ('%s exits again and again, most recently %s: the log says why. If its files are'
            ' damaged, run `neoctl restore --in-place`, which sets them aside')
 FULL = '%s cannot run, because the disk of %s is full: free some space there, or enlarge it'
+PAUSED = 'the backup is paused while `%s` is running'
 NO_STATE = (STATE + ' is missing. If the cluster waits for its master, and that file is lost, run'
             ' `neoctl start --force`')
 
@@ -237,8 +238,7 @@ class Supervisor:
 
     def _keep_backing_up(self) -> None:
         if self._pausing and self._pausing.is_closed:
-            self._pausing = None
-            self._is_paused = False
+            self._end_pause()
         if self._pausing and not self._is_paused:
             if not self._stop(self._backup, self._check):
                 return
@@ -256,6 +256,10 @@ class Supervisor:
         self._tell(self._backup, may_follow=is_active, is_serving=self._admission.may_back_up)
         if is_active and not self._admission.problem() and datetime.now() >= self._check_at:
             self._start_if_due(self._check)
+
+    def _end_pause(self) -> None:
+        self._pausing = None
+        self._is_paused = False
 
     def _stop(self, *programs: Program) -> bool:
         """Return whether they have stopped."""
@@ -275,6 +279,8 @@ class Supervisor:
         has_own_schedule = not self._settings.backup and os.environ.get('NEO_BACKUP_MAX_AGE')
         if not has_own_schedule:
             found.append(self._admission.problem())
+        if self._pausing:
+            found.append(PAUSED % self._pausing.command)
         return [with_file(text, self._neoctl) for text in found if text]
 
     def _why_failing(self, node: Node) -> str:
@@ -341,8 +347,13 @@ class Supervisor:
             raise UsageError(control.BUSY)
         if self._settings.backup is None:
             raise UsageError('this server has no backup')
-        if request == control.PAUSE:
+        if request == control.PAUSE and self._is_paused:
+            caller.answer()
+        elif request == control.PAUSE:
             self._pausing = caller
+        elif request == control.RESUME:
+            self._end_pause()
+            caller.answer()
         elif request == control.SET_ASIDE:
             self._volume.check_movable()
             self._setting_aside = caller
