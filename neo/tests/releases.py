@@ -8,6 +8,7 @@ COMMITS = {
     '2.5': 'e806d6cd',
     '2.6': 'de42cd91',
     '2.7': '2f4263f5',
+    '2.8': 'feb07e92',
 }
 PREVIOUS_RELEASE = list(COMMITS)[-1]
 PREVIOUS_COMMIT = COMMITS[PREVIOUS_RELEASE]
