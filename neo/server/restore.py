@@ -7,15 +7,18 @@ from contextlib import closing, contextmanager, suppress
 from dataclasses import replace
 
 from ..cli.identity import applications_of, portrait
+from ..cli.job_pipe import ask
 from ..client.exception import NEOStorageError
 from ..cluster.ids import tid_text, utc
 from ..cluster.monitoring.health import is_restoring
+from ..commands.base.locking import locked
 from ..configuration.conf_syntax import UsageError
 from ..history.errors import reason
 from ..local import control
 from ..protocol.packets import DescribeCluster
 from ..protocol.types import ClusterState, NodeKind
 from ..restoring import places
+from ..restoring.dialog import RestoreDialog
 from ..restoring.in_place.cluster_checks import wait_for_applications
 from ..restoring.in_place.site_backup import SiteBackup
 from ..restoring.in_place.steps import Site
@@ -23,8 +26,6 @@ from ..restoring.overview import listing
 from ..restoring.procedure import Plan
 from ..restoring.recovery import NO_CLUSTER
 from ..restoring.resolve import Offer
-from ..setup.changes import locked
-from ..setup.install.restore_dialog import RestoreDialog, ask
 from .admission import REFRESH, with_file
 from .backup_place import BackupPlace
 from .own_cluster import OwnCluster

@@ -1,10 +1,8 @@
 """The changes that `neoctl install` makes: planned first, and each safe to interrupt and repeat."""
-import fcntl
 import grp
 import json
 import os
 import pwd
-import re
 import tempfile
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
@@ -16,6 +14,7 @@ from typing import Any
 
 from ..cli.confirmation import Flags, guard
 from ..cluster.addresses import is_loopback
+from ..commands.base.locking import locked
 from ..configuration.conf_syntax import UsageError
 from ..disk import fsync_path, make_directories, open_as_owner
 from .bundles.ancestry import IF_LOST, UNDONE, is_ahead
@@ -24,32 +23,6 @@ from .bundles.bundle import Bundle
 PROPOSED = '/proposed'          # beside the record: a bundle's versions of files that were edited
 FOR_STAGING = ('For staging on this machine, copy a backup into a FileStorage: `neobackup --restore'
                ' BACKUP --to-filestorage DIR/Data.fs --blob-dir DIR/blobs`')
-
-
-@contextmanager
-def locked(directory: str, busy: str, advice_on_holder: str = '') -> Iterator[None]:
-    descriptor = os.open(directory, os.O_RDONLY)
-    try:
-        try:
-            fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except BlockingIOError:
-            advice = 'wait until it has finished'
-            if advice_on_holder and (holder := _holder_of(descriptor)):
-                advice += '. ' + advice_on_holder % holder
-            raise UsageError('%s: %s' % (busy, advice))
-        yield
-    finally:
-        os.close(descriptor)
-
-
-def _holder_of(descriptor: int) -> int | None:
-    """Return the process that has locked this file, if it can be seen from here."""
-    status = os.fstat(descriptor)
-    file = '%02x:%02x:%d' % (os.major(status.st_dev), os.minor(status.st_dev), status.st_ino)
-    with suppress(OSError), open('/proc/locks') as locks:
-        if found := re.search(r'(?m)^\d+: FLOCK .* ([1-9]\d*) %s ' % file, locks.read()):
-            return int(found[1])
-    return None
 
 
 @contextmanager

@@ -54,7 +54,7 @@ MAY_IMPORT = {
     'neo.commands': LIBRARY - {'neo.setup', 'neo.copying', 'neo.restoring'},
     'neo.restoring': LIBRARY - {'neo.setup', 'neo.local'},
     'neo.setup': LIBRARY,
-    'neo.server': LIBRARY | {'neo.server'},
+    'neo.server': LIBRARY - {'neo.setup'} | {'neo.server'},
     'neo.scripts': ALL - {'neo.simulation', 'neo.tests'},
     'neo.tests': ALL,
     'neo': set(),

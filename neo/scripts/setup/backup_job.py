@@ -20,6 +20,7 @@ from ZODB.POSException import POSError
 
 from ...backup.medium.bucket import BucketMedium
 from ...backup.store.directory import Directory
+from ...cli.job_pipe import NEEDS_OPERATOR, RESULT, NeedsOperator
 from ...client.blobs.bucket.prefix import BucketClient
 from ...client.exception import ClusterUnavailable, NEOStorageError
 from ...cluster.formatting import printable
@@ -32,6 +33,7 @@ from ...local import control
 from ...protocol.packets import DescribeHolds
 from ...protocol.types import BlobSettings
 from ...restoring import generations
+from ...restoring.dialog import RestoreDialog
 from ...restoring.generations import Generations
 from ...restoring.recovery import NO_CLUSTER, Recovery
 from ...runtime.security.protection import ProtectionError
@@ -39,8 +41,6 @@ from ...runtime.system.output import declare_result, program
 from ...server import restore as server_restore
 from ...setup.bundles.backup_secrets import KEY
 from ...setup.install.bucket_backup import restore_advice
-from ...setup.install.job_process import NEEDS_OPERATOR, RESULT, NeedsOperator
-from ...setup.install.restore_dialog import RestoreDialog
 from .. import neobackup
 from ..arguments import keep_private
 from ..backup_options import add_restore_job_options

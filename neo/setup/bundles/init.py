@@ -14,11 +14,11 @@ from typing import Any, Protocol
 from ...cluster.addresses import is_address, is_loopback
 from ...cluster.nodes import roles
 from ...cluster.table.blob_settings import SCHEME, parse_endpoint, parse_url
+from ...commands.base.locking import locked
 from ...commands.cert import AUTHORITY_LIFETIME, LIFETIME
 from ...configuration import certificates
 from ...configuration.options import MASTER_PORT, UsageError
 from ...disk import fsync_path, make_directories
-from ..changes import locked
 from ..grammar import CLUSTER, DATA
 from ..own_machine import installed_as, own_record
 from . import backup_secrets, changeover, config_files, hosts_and_masters, sites, writing

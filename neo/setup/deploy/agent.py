@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import Any
 
 from ...cli.identity import portrait
+from ...cli.job_pipe import Question
 from ...cluster.monitoring import health, summary
 from ...cluster.table.stored import version_of
 from ...configuration.conf_syntax import UsageError
@@ -30,7 +31,7 @@ from ..bundles.layout import MONITOR
 from ..changes import Changes, changing_machine, os_error_text, read_json
 from ..install import bucket_backup, checks, release_switch, restarts, revocations
 from ..install.environments import Environment
-from ..install.in_place import InPlace, Question
+from ..install.in_place import InPlace
 from ..install.machine import RECORD, Machine, Mode
 from ..install.peers import Peers
 

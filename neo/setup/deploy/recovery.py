@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from ...cluster.addresses import parse_list
+from ...commands.base.locking import locked
 from ...configuration import certificates
 from ...configuration.conf_syntax import DEFAULT, UsageError, parse_sections
 from ..bundles import backup_secrets, changeover, init, settings, sites, writing
@@ -15,7 +16,7 @@ from ..bundles.changeover import Changeover
 from ..bundles.config_files import ETC, OTHER, neo_conf
 from ..bundles.layout import ADMIN, Layout, Site
 from ..bundles.settings import CONF, Sections
-from ..changes import locked, write_file
+from ..changes import write_file
 from ..install.bucket_backup import COMMAND
 from ..own_machine import own_record
 from .ssh import Connection, Unreachable

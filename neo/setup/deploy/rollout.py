@@ -10,6 +10,7 @@ from typing import Any, Protocol
 
 from ...cli.confirmation import Declined, Unasked, guard
 from ...cluster.formatting import printable
+from ...commands.base.locking import locked
 from ...configuration.conf_syntax import UsageError
 from ..bundles import sites, writing
 from ..bundles.ancestry import IF_LOST, UNDONE
@@ -17,7 +18,6 @@ from ..bundles.config_files import CURRENT
 from ..bundles.layout import Site
 from ..bundles.release import Release, own_release
 from ..bundles.settings import read_settings
-from ..changes import locked
 from ..install import bucket_backup, restarts
 from ..install.machine import STOP_TIMEOUT, Mode
 from ..install.upgrade_and_downgrade import is_after_2_2

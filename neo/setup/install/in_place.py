@@ -6,6 +6,7 @@ import shlex
 from pathlib import Path
 from typing import NamedTuple
 
+from ...cli.job_pipe import Question
 from ...configuration.conf_syntax import UsageError
 from ..bundles.config_files import BACKUP_JOB
 from ..grammar import UNTIL_STOPPED
@@ -15,8 +16,6 @@ from .services import BACKUP, call, service_manager
 
 KEY_OPTION = '--encryption-key'
 RECENT_OPTIONS = '--in-place', '--wait', '--no-history'         # earlier releases lack them
-# The loss, and some lines about the cluster.  It is empty while the job waits for the applications.
-Question = list[str]
 
 
 class Nightly(NamedTuple):

@@ -6,20 +6,12 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import Any
 
+from ...cli.job_pipe import CONSENT, NEEDS_OPERATOR, QUESTION, RESULT
 from ...configuration.conf_syntax import UsageError
 from ...local.control import CONF
 from ..bundles.config_files import BACKUP_JOB, ETC, NEO_CONF
 from ..bundles.settings import AWS
 from . import checks
-
-NEEDS_OPERATOR = 3              # an exit status of the job
-RESULT = 'backup job: '         # begins the last line of a job that has not succeeded
-QUESTION = 'backup job asks: '  # begins a line after which the job waits for its input
-CONSENT = 'yes\n'
-
-
-class NeedsOperator(Exception):
-    """The job exits with NEEDS_OPERATOR."""
 
 
 def as_job() -> dict[str, Any]:

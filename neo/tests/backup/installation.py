@@ -9,10 +9,10 @@ from typing import Any
 from unittest.mock import patch
 
 from ...cli.identity import applications_of
+from ...cli.job_pipe import CONSENT, QUESTION
 from ...protocol.packets import DescribeCluster
 from ...scripts.neomigrate import INTERRUPTED
 from ...scripts.setup import backup_job
-from ...setup.install.job_process import CONSENT, QUESTION
 from ..advice import advised
 from ..ctl.prepared import command_of
 from ..daemons import Cluster, wait_for

@@ -11,6 +11,7 @@ import pytest
 
 from ...backup.store.directory import Directory
 from ...backup.store.file_format import LOST_RECORD, Loss
+from ...cli.job_pipe import QUESTION
 from ...client.exception import ClusterUnavailable
 from ...cluster.ids import moment, tid_text
 from ...cluster.monitoring import health
@@ -18,7 +19,6 @@ from ...protocol.limits import FREE_SPACE_RESERVE, MiB
 from ...protocol.packets import DescribeCluster, SetPolicy
 from ...restoring.in_place import site_backup
 from ...restoring.resolve import Request
-from ...setup.install.job_process import QUESTION
 from ..advice import advised
 from ..daemons import wait_for
 from ..full_disk import SmallDisk

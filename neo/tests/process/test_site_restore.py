@@ -12,6 +12,7 @@ from pathlib import Path
 import pytest
 
 from ...cli.confirmation import Declined
+from ...cli.job_pipe import NEEDS_OPERATOR, RESULT
 from ...client.blobs.bucket.prefix import BucketClient
 from ...cluster.table.blob_settings import url_of
 from ...history.facts import ClusterFacts
@@ -19,7 +20,6 @@ from ...protocol.packets import DescribeCluster
 from ...restoring.generations import Generations
 from ...scripts import neoctl
 from ...scripts.setup import backup_job
-from ...setup.install.job_process import NEEDS_OPERATOR, RESULT
 from ..advice import advised
 from ..backup.installation import Installation, job_options, question_in, undoing
 from ..backup.sites import Site, run

@@ -9,10 +9,10 @@ from pathlib import Path
 import pytest
 
 from ...cli.confirmation import Declined
+from ...cli.job_pipe import NEEDS_OPERATOR, RESULT
 from ...configuration.conf_syntax import UsageError
 from ...setup.install import bucket_backup
 from ...setup.install.bucket_backup import COMMAND
-from ...setup.install.job_process import NEEDS_OPERATOR, RESULT
 from ..ctl.prepared import command_of
 from ..forkserver import ROOT
 from ..needs import need_root

@@ -11,10 +11,10 @@ from pathlib import Path
 from ..peers import NEO, BenchError, end_with_parent
 from ..server import NEOServer
 
+from neo.cli.job_pipe import CONSENT, QUESTION
 from neo.restoring.in_place.target import ACTIONS
 from neo.restoring.procedure import Method
 from neo.setup.bundles.config_files import BACKUP_JOB
-from neo.setup.install.job_process import CONSENT, QUESTION
 
 UNDO = 'To undo the restore, run `neoctl '
 

@@ -1,5 +1,4 @@
-"""`neoctl restore` within the backup job.  It only asks, through job_process.py, and prints."""
-import json
+"""`neoctl restore` within the backup job.  It only asks, through cli/job_pipe.py, and prints."""
 import logging
 import shlex
 import sys
@@ -10,30 +9,29 @@ from dataclasses import replace
 from transaction.interfaces import TransientError
 from ZODB.POSException import POSError
 
-from ...backup.source.connector import Connector
-from ...cli.identity import portrait
-from ...cli.progress import Progress
-from ...cluster.formatting import printable
-from ...cluster.ids import tid_text
-from ...commands.base.connection import connection_by_file, settings_by_file
-from ...configuration.client_options import complete_client, connection_settings, credentials
-from ...configuration.conf_syntax import UsageError
-from ...copying.console import Console, Stop
-from ...copying.plan import Plan as CopyOptions
-from ...history.errors import Interrupted, MigrationError, reason
-from ...restoring.advice import offer_text
-from ...restoring.backups import Backups
-from ...restoring.copier import Copier
-from ...restoring.generations import Generations
-from ...restoring.in_place.steps import InPlaceRestore, Site
-from ...restoring.new_cluster import NewCluster
-from ...restoring.overview import listing
-from ...restoring.places import Access
-from ...restoring.procedure import Plan, execute, plan
-from ...restoring.recovery import to_restore
-from ...restoring.resolve import Offer, Request
-from .in_place import Question
-from .job_process import CONSENT, QUESTION, NeedsOperator
+from ..backup.source.connector import Connector
+from ..cli.identity import portrait
+from ..cli.job_pipe import NeedsOperator, ask
+from ..cli.progress import Progress
+from ..cluster.formatting import printable
+from ..cluster.ids import tid_text
+from ..commands.base.connection import connection_by_file, settings_by_file
+from ..configuration.client_options import complete_client, connection_settings, credentials
+from ..configuration.conf_syntax import UsageError
+from ..copying.console import Console, Stop
+from ..copying.plan import Plan as CopyOptions
+from ..history.errors import Interrupted, MigrationError, reason
+from .advice import offer_text
+from .backups import Backups
+from .copier import Copier
+from .generations import Generations
+from .in_place.steps import InPlaceRestore, Site
+from .new_cluster import NewCluster
+from .overview import listing
+from .places import Access
+from .procedure import Plan, execute, plan
+from .recovery import to_restore
+from .resolve import Offer, Request
 
 
 class RestoreDialog:
@@ -165,13 +163,6 @@ class RestoreDialog:
         if self._console.stop():
             raise Interrupted
         self.show('trying again: %s' % reason(error))
-
-
-def ask(question: Question) -> None:
-    """Return if the operator agrees.  Otherwise, neoctl exits and closes the input."""
-    print(QUESTION + json.dumps(question), flush=True)
-    if sys.stdin.readline() != CONSENT:
-        raise KeyboardInterrupt
 
 
 def _refuse(cluster: str, loss: str) -> None:
