@@ -38,9 +38,17 @@ class Resume(ClusterCommand):
             facts = _ask_server(directory, control.DESCRIBE)
             if facts['is_busy']:
                 raise NoAnswer(control.BUSY)
+            if why := facts.get('why_emptied'):         # a server of NEO 2.8 does not say
+                self._check_not_empty(why, facts['place'])
             if facts['needs_decision']:
                 self.server = directory
                 self.takeover = NEW_SITE % facts['place']
+
+    def _check_not_empty(self, why: str, place: str | None) -> None:
+        """With -y, nobody reads a question, and an empty site would take the real one's place."""
+        if place is None or not self.cluster.describe().last_tid:
+            raise NoAnswer('the data of this volume is not accepted, because ' + why)
+        print('Warning: ' + why, file=sys.stderr)
 
     def risks(self) -> Iterator[Risk]:
         if self.yes:

@@ -22,6 +22,7 @@ DESCRIBE = 'describe'
 PAUSE = 'pause'                 # the backup, until the connection is closed; `by` names the command
 RESUME = 'resume'               # the backup, which this connection has paused
 SET_ASIDE = 'set aside'         # the files of the nodes, which then create a new cluster
+DISCARD = 'discard'             # the same, but they are deleted
 ADMIT = 'admit'                 # applications, after a restore
 ACCEPT = 'accept'               # this data as the site, in place of the one in the backup
 

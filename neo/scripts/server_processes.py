@@ -23,6 +23,7 @@ from ..server import memory, notices, settings
 from ..server.settings import Backup, Settings
 from ..server.supervisor import Mains, Supervisor
 from ..server.volume import Volume
+from ..storage.engine.interface import is_damage
 from . import neoadmin, neomaster, neostorage
 from .arguments import keep_private
 from .daemon.lifecycle import run_daemon
@@ -75,8 +76,7 @@ def _open_volume(found: Settings) -> Volume:
         _check_ports(found)
         volume.open(found.cluster)
     volume.write_conf(found.conf())
-    if volume.is_being_set_aside:
-        volume.set_aside()
+    volume.finish_moves()
     host, port = found.bind
     reach_directly(found.host, control.node_ports(port), host)
     if control.is_container():          # the root may be read-only, and small
@@ -134,8 +134,12 @@ class Processes:
             storage = neostorage.make(options, address)
             storage.set_timer('memory', 0., release_memory)
             return storage
+
+        def failed(error: Exception) -> None:
+            if is_damage(error):
+                self._volume.note_damage()
         return int(run_daemon(STORAGE, '', self._settings.arguments(STORAGE), neostorage.check,
-                              make, readers=neostorage.readers))
+                              make, readers=neostorage.readers, failed=failed))
 
     def _admin(self, channel: Channel) -> int:
         def make(options: Namespace, address: tuple[str, int]) -> Any:

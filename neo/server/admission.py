@@ -53,7 +53,8 @@ class Admission:
         self._looks_until = -inf
         self.is_outdated = False
         if self._backup is None:
-            volume.end_wait()
+            if not volume.was_set_aside:        # otherwise, an empty site would open
+                volume.end_wait()
         elif volume.has_database:
             self._looks_until = now + FIRST_LOOK
         elif settings.is_alone:         # otherwise, the other machines have the site
@@ -101,13 +102,17 @@ class Admission:
     @property
     def is_undecided(self) -> bool:
         """Whether it refuses applications only until the job has reported."""
-        has_report = self._standing or self._problem
+        has_report = self._standing or self._problem or self._backup is None
         return self.is_looking or self.awaits_restore and not has_report
 
     def refusal(self) -> str:
         """Return why applications cannot connect, or ''."""
         if self.is_outdated:
             return self._text(SUPERSEDED)
+        if self.awaits_restore and (why := self._volume.why_emptied(bool(self._backup))):
+            return REFUSED + why
+        if self._backup is None:
+            return REFUSED + 'this server has to be restarted' if self.awaits_restore else ''
         if self.awaits_restore and self._standing:
             return self._text(AWAITED)
         if self.awaits_restore and self._problem:

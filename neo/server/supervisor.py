@@ -85,6 +85,7 @@ class Supervisor:
         self._pausing: Caller | None = None
         self._is_paused = False
         self._setting_aside: Caller | None = None
+        self._keeps_files = True                # that it sets aside
         self._accepting: Caller | None = None
 
     def run(self) -> int:
@@ -337,6 +338,7 @@ class Supervisor:
                 'keep_history': self._settings.keep_history, 'neoctl': self._neoctl,
                 'is_busy': bool(self._pausing or self._setting_aside or self._accepting),
                 'is_alone': self._settings.is_alone,
+                'why_emptied': with_file(self._volume.why_emptied(bool(backup)), self._neoctl),
                 'is_failing': any(node.is_failing(self._now)
                                   for node in (self._master, self._storage)),
                 'needs_decision': self._admission.needs_decision}
@@ -354,8 +356,9 @@ class Supervisor:
         elif request == control.RESUME:
             self._end_pause()
             caller.answer()
-        elif request == control.SET_ASIDE:
+        elif request in (control.SET_ASIDE, control.DISCARD):
             self._volume.check_movable()
+            self._keeps_files = request == control.SET_ASIDE
             self._setting_aside = caller
         elif request == control.ADMIT:
             self._admit()
@@ -379,14 +382,15 @@ class Supervisor:
             return
         self._setting_aside = None
         try:
-            directory = self._volume.set_aside()
+            directory = self._volume.set_aside(self._keeps_files)
         except OSError as error:
             caller.answer(error='cannot set the files aside: %s' % error)
             if self._volume.is_being_set_aside:         # half of them must not be served
                 self._log(ERROR, 'cannot set the files aside: %s' % error)
                 self._begin_stop(1)
             return
-        self._log(WARNING, 'the files of the nodes were set aside in ' + directory)
+        outcome = 'set aside in ' + directory if directory else 'deleted'
+        self._log(WARNING, 'the files of the nodes were ' + outcome)
         self._admission.begin_again()
         for node in self._nodes:
             node.failures = 0

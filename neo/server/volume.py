@@ -3,6 +3,7 @@ import errno
 import fcntl
 import os
 import shlex
+import shutil
 import time
 from contextlib import suppress
 from datetime import datetime
@@ -20,13 +21,23 @@ DATABASE = 'storage.sqlite'
 STATE = 'master.state'
 AWAITS_RESTORE = 'awaits-restore'       # an empty file: no application has been admitted yet
 ASIDE = 'set-aside-%s'          # a directory with the files of an earlier cluster
-WAS_SET_ASIDE = 'was-set-aside'         # another: the site is not new, whatever its backup has
-LAST_CHECK = 'last-backup-check'        # an empty file, for its time
 MOVING = 'setting-aside'        # the same, until it is complete
+DELETING = 'deleting'           # the same, if there is no room to keep it
+PUT_BACK = 'put-back'           # the same, which an operator has renamed, to return to it
+RETURNING = 'putting-back'      # the same, once the files that it replaces are out of the way
+# A file: the site is not new, whatever its backup has.  It names the directory of the site's files.
+WAS_SET_ASIDE = 'was-set-aside'
+DAMAGED = DATABASE + '.damaged'         # an empty file, which moves with the database
+LAST_CHECK = 'last-backup-check'        # an empty file, for its time
 RESTORE_TOKEN = 'restore-token'         # that of the backup's writer when the last restore began
 OF_FILE_SYSTEMS = 'lost+found', '.snapshot', '.zfs'
 ROOM_TO_START = 16 * MiB
+BLOCK = 512                     # bytes, the unit of `st_blocks`
 LISTED = 3                      # foreign files in a message
+
+EMPTIED = ('a restore has taken the files of the site away, and has not finished. %(files)s. To'
+           ' finish it, %(first)srun `neoctl restore --in-place`. To give that up, and use whatever'
+           ' this volume has now, run `rm %(mark)s`, and restart the server')
 
 
 def is_mounted(path: str) -> bool:
@@ -51,6 +62,12 @@ def chown_advice(path: str) -> str:
         return ('on the host, run `chown -R %s DIRECTORY` for the directory that is mounted at %s.'
                 ' With rootless Podman, put `podman unshare` before that' % (owner, path))
     return 'run `chown -R %s %s` as root' % (owner, shlex.quote(path))
+
+
+def how_to_return(aside: Path) -> str:
+    """This advice works beside the running server, where a container's commands have to run."""
+    command = shlex.join(['mv', '-T', str(aside), str(aside.with_name(PUT_BACK))])
+    return 'To return to them, run `%s`, and restart the server' % command
 
 
 def _is_of_node(name: str) -> bool:
@@ -136,6 +153,15 @@ class Volume:
         return bool(disk.f_blocks) and disk.f_bavail * disk.f_frsize < ROOM_TO_START
 
     @property
+    def is_damaged(self) -> bool:
+        """Whether the storage has ever exited because this database is corrupt."""
+        return (self.path / DAMAGED).exists()
+
+    def note_damage(self) -> None:
+        with suppress(OSError):         # a restore still notices a storage that keeps exiting
+            self._mark(DAMAGED)
+
+    @property
     def awaits_restore(self) -> bool:
         return (self.path / AWAITS_RESTORE).exists()
 
@@ -186,24 +212,101 @@ class Volume:
                                  ' with an empty volume and an empty directory there, and repeat'
                                  ' this command' % path)
 
-    def set_aside(self) -> str:
-        """Move the files of the stopped nodes into a new directory, and return that."""
+    def set_aside(self, keeps: bool = True) -> str:
+        """Move the files of the stopped nodes into a new directory, and return that.  Unless it
+        `keeps` them, delete them, and return ''.  A crash before the last file has moved keeps
+        them in any case."""
         make_directories(str(self.path / MOVING))
         self._mark(WAS_SET_ASIDE)
         self.await_restore()
-        for path in self._files_of_nodes():
-            path.rename(self.path / MOVING / path.name)
-        fsync_path(str(self.path / MOVING))
+        _move(self._files_of_nodes(), self.path / MOVING)
+        name = self._unused_name() if keeps else DELETING
+        self._rename(MOVING, name)
+        if not keeps:
+            shutil.rmtree(self.path / name)
+        self._note_place(name)
+        return str(self.path / name) if keeps else ''
+
+    def _unused_name(self) -> str:
         name = ASIDE % time.strftime('%Y-%m-%d-%H%M%S', time.gmtime())
         while (self.path / name).exists():
             name += '+'
-        (self.path / MOVING).rename(self.path / name)
+        return name
+
+    def _note_place(self, name: str) -> None:
+        """A second attempt sets aside only the unfinished copy of the first one."""
+        if not (self.path / WAS_SET_ASIDE).stat().st_size:
+            with suppress(OSError):     # on a full disk, the newest directory is named instead
+                replace_file(self.path / WAS_SET_ASIDE, name.encode())
+
+    def _rename(self, old: str, new: str) -> None:
+        (self.path / old).rename(self.path / new)
         fsync_path(str(self.path))
-        return str(self.path / name)
 
     @property
     def is_being_set_aside(self) -> bool:
         return (self.path / MOVING).exists()
 
+    def finish_moves(self) -> None:
+        """Before the nodes start, complete what a crash has interrupted, and return to the files
+        that an operator has asked for."""
+        if (self.path / DELETING).exists():
+            shutil.rmtree(self.path / DELETING)
+        if self.is_being_set_aside:
+            self.set_aside()
+        if (self.path / PUT_BACK).exists():
+            self._begin_return()
+        if (self.path / RETURNING).exists():
+            _move(list((self.path / RETURNING).iterdir()), self.path)
+            self.end_wait()
+            (self.path / RETURNING).rmdir()
+
+    def _begin_return(self) -> None:
+        if not (self.path / PUT_BACK / DATABASE).exists():
+            raise UsageError('%s has no %s: rename or remove that directory'
+                             % (self.path / PUT_BACK, DATABASE))
+        if self._files_of_nodes():
+            self.set_aside()
+        self._rename(PUT_BACK, RETURNING)
+
+    def kept_directories(self) -> list[Path]:
+        """Return all that were ever set aside, the oldest first."""
+        return sorted(self.path.glob(ASIDE % '*'))
+
+    def _earlier_files(self) -> Path | None:
+        """Return the directory with the files that the site had before the unfinished restore."""
+        name = (self.path / WAS_SET_ASIDE).read_text(errors='replace')
+        kept = [path for path in self.kept_directories() if name in ('', path.name)]
+        return kept[-1] if kept else None       # NEO 2.8 has noted no name
+
+    def why_emptied(self, has_backup: bool) -> str:
+        """Say where the site is while its files are set aside.  Otherwise, return ''."""
+        try:
+            aside = self._earlier_files()
+        except FileNotFoundError:
+            return ''
+        files = 'They are no longer on this volume'
+        if aside:
+            files = 'They are in %s. %s' % (aside, how_to_return(aside))
+        first = '' if has_backup else 'give the server its backup again, and '
+        mark = shlex.quote(str(self.path / WAS_SET_ASIDE))
+        return EMPTIED % {'files': files, 'first': first, 'mark': mark}
+
+    def size_of_files(self) -> int:
+        """Return the bytes that deleting the files of the nodes would free."""
+        paths = self._files_of_nodes()
+        paths += [inner for path in paths if not path.is_symlink() for inner in path.rglob('*')]
+        size = 0
+        for path in paths:
+            with suppress(FileNotFoundError):   # the storage is running
+                size += path.lstat().st_blocks * BLOCK
+        return size
+
     def _files_of_nodes(self) -> list[Path]:
         return [path for path in self.path.iterdir() if _is_of_node(path.name)]
+
+
+def _move(paths: list[Path], directory: Path) -> None:
+    for path in paths:
+        path.rename(directory / path.name)
+    fsync_path(str(directory))

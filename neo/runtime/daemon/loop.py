@@ -40,6 +40,7 @@ class Loop(Driver):
     # to one, and `on_reload()` is called on SIGHUP.
     hand_over: Any = None
     on_reload: Any = None
+    on_failure: Any = None      # takes the error with which the database or the state file fails
 
     def __init__(self, log, lookup=host_addresses.lookup, certificates=None):
         super().__init__(self._write, lookup, certificates)
@@ -116,6 +117,8 @@ class Loop(Driver):
             # The disk or the server of a database, and no defect: it says all that operators need.
             self._write(logging.DEBUG, traceback.format_exc())
             self._logs.fail(' '.join(str(error).split()))
+            if self.on_failure:
+                self.on_failure(error)
             return 1
         except Exception as error:
             # What the node wanted done in this turn is not: it may rest on what is wrong now.

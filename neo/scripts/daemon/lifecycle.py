@@ -27,11 +27,12 @@ from .insecure_warning import exposed
 
 
 def run_daemon(daemon, description, arguments, check, make, listen=metrics.listen,
-               readers=lambda options, secured: None):
+               readers=lambda options, secured: None, failed=lambda error: None):
     """Give the exit status.  `check(options)` raises UsageError or EngineError before anything is
     done, and may give a status to leave at once; `make(options, address)` gives the node, once the
     socket is there, and `listen(options, node, loop)` adds others.  `readers(options, secured)` may
-    return a Supervisor, before anything is opened."""
+    return a Supervisor, before anything is opened.  `failed(error)` is called if a file or a port
+    has stopped the node."""
     options = None
     try:
         options = read(daemon, description, arguments)
@@ -54,11 +55,12 @@ def run_daemon(daemon, description, arguments, check, make, listen=metrics.liste
         if status is not None:
             return status
         keep_private()
-        return _serve(options, make, listen, readers, secured)
+        return _serve(options, make, listen, readers, secured, failed)
     except (UsageError, *ProtectionError) as e:
         status = 2
         reason = e
     except (ListenError, EngineError, StateError) as e:
+        failed(e)
         status = 1
         reason = e
     except OSError as e:
@@ -70,7 +72,7 @@ def run_daemon(daemon, description, arguments, check, make, listen=metrics.liste
     return status
 
 
-def _serve(options, make, listen, readers, secured):
+def _serve(options, make, listen, readers, secured, failed):
     # Services are often allowed 1024 open files by default, and as many more as they ask for.
     most = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
     with suppress(ValueError, OSError):     # not even as it is, if it is above fs.nr_open
@@ -81,6 +83,7 @@ def _serve(options, make, listen, readers, secured):
     try:
         supervisor = readers(options, secured)
         loop = Loop(log, certificates=secured)
+        loop.on_failure = failed
         try:
             # Before the node: a port in use must not have changed anything.
             bound = loop.listen(*options.bind)

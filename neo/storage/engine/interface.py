@@ -52,6 +52,10 @@ class EngineError(Exception):
     """The database can't be used; the message says why, in one line for the operator."""
 
 
+class CorruptFile(EngineError):
+    """The structure of the database is damaged, so even deleting its rows may fail."""
+
+
 class BrokenData(EngineError):
     """What was asked for is broken; the message says where.  The engine can be used further.
 
@@ -70,6 +74,11 @@ class Unreadable(BrokenData):
 
     def in_record(self, tid: int, oid: int) -> 'Unreadable':
         return Unreadable('object %#x at %#x: %s' % (oid, tid, self), (tid, oid))
+
+
+def is_damage(error: Exception) -> bool:
+    """Return whether the contents of the database are at fault, and not its surroundings."""
+    return isinstance(error, (CorruptFile, BrokenData)) and not isinstance(error, Unreadable)
 
 
 class RewriteOrder(NamedTuple):

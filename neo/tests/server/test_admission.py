@@ -18,10 +18,12 @@ def start(tmp_path, backup):
     directory = tmp_path / 'volume'
     directory.mkdir()
 
-    def admission(*more, has_database=True):
+    def admission(*more, has_database=True, has_backup=True):
         if has_database:
             (directory / DATABASE).write_bytes(b'data')
-        words = ['--dir', directory, '--backup', backup, '-c', 'main', '-b', '127.0.0.1:10100']
+        words = ['--dir', directory, '-c', 'main', '-b', '127.0.0.1:10100']
+        if has_backup:
+            words += ['--backup', backup]
         found, _ = settings.read(parser().parse_args([*map(str, words), *more]))
         return Admission(found, Volume(str(directory)), 0)
     return admission
@@ -63,3 +65,12 @@ def test_a_master_refuses_applications_until_it_has_heard_from_the_server():
     with ours, theirs:
         notices.attach_to_master(master, Channel(theirs))
     assert master.refusal
+
+
+def test_an_emptied_volume_never_opens_by_itself(start, tmp_path):
+    start()
+    volume = Volume(str(tmp_path / 'volume'))
+    aside = volume.set_aside()
+    for admission in start(), start(has_backup=False):
+        admission.report({'standing': OWN, 'is_free': True})
+        assert aside in admission.refusal() and '--accept-data' not in admission.refusal()

@@ -111,7 +111,7 @@ def test_no_application_gets_the_empty_cluster_after_the_files_are_set_aside(new
     server.start().wait_log('exits again and again')
     with closing(control.Control(str(server.directory))) as restore:
         restore.ask(control.SET_ASIDE)
-        server.wait_status('this volume is new')
+        server.wait_status('has taken the files of the site away')
         assert server.refuses_applications()
 
 

@@ -3,7 +3,7 @@ import msgpack
 
 from .. import rows
 from ..hidden import Hidden
-from ..interface import BrokenData, EngineError
+from ..interface import BrokenData, CorruptFile, EngineError
 from .lock_journal import LockJournal
 from .sql_copies import SqlCopies
 from .sql_index import SqlIndex
@@ -79,7 +79,7 @@ class SqlEngine(SqlIndex, SqlReads, SqlWrites, SqlCopies, SqlPacks):
             yield fields
 
     def _lost(self):
-        return EngineError('%s: the journal of locked transactions is corrupt' % self.path)
+        return CorruptFile('%s: the journal of locked transactions is corrupt' % self.path)
 
     def _change(self):
         """To be called before anything is changed."""

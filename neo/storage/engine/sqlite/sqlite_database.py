@@ -11,7 +11,7 @@ from typing import Any
 
 from ....disk import fsync_path
 from ....protocol.limits import MiB
-from ..interface import Engine, EngineError
+from ..interface import CorruptFile, Engine, EngineError
 from ..reserved_space import Reserve
 from .sqlite_files import RESCUE_TIMEOUT, REWRITE, Files, Watermark, close_later
 from .sqlite_matching import check_matching, forget_lost_log
@@ -43,7 +43,7 @@ def explain(path: str, error: BaseException) -> EngineError:
     if is_full(error):
         return EngineError('%s: the disk is full' % path)
     if code in (sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB):
-        return EngineError('%s is corrupted: %s' % (path, error))
+        return CorruptFile('%s is corrupted: %s' % (path, error))
     if code == sqlite3.SQLITE_CANTOPEN and os.path.exists(path) and not os.access(path, os.R_OK):
         return EngineError('no permission to read %s: check the owner of its files' % path)
     return EngineError('%s: %s' % (path, error))

@@ -19,7 +19,7 @@ from typing import Any
 from ....disk import fsync_path
 from ....protocol.limits import KiB
 from .. import rows
-from ..interface import BrokenData, EngineError, Unreadable
+from ..interface import BrokenData, CorruptFile, EngineError, Unreadable
 from ..reserved_space import Reserve
 from ..sql.schema import STATEMENTS
 from ..sql.sql_writes import ROW_OF_DATA
@@ -109,7 +109,7 @@ class LargeValues:
         self._has_extents = bool(self._tables.execute(HAS_TABLES).fetchall())
         if self._has_extents:
             if state is None:
-                raise EngineError('%s: the state of its large values is corrupt'
+                raise CorruptFile('%s: the state of its large values is corrupt'
                                   % self._tables.path)
             identity, generation, files.last, self.size = state
             self._stamp = Stamp(identity, generation)

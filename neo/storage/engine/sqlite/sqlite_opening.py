@@ -10,7 +10,7 @@ from urllib.parse import quote
 
 from ....disk import fsync_path, mkstemp_as_owner
 from ....protocol.limits import KiB, MiB
-from ..interface import EngineError
+from ..interface import CorruptFile, EngineError
 from ..sql import schema
 from .large_files import LargeDirectory
 from .sqlite_files import left_behind, lock_log
@@ -158,7 +158,7 @@ def ids_of(path: str) -> tuple[int, int]:
                 connection.execute('PRAGMA user_version').fetchone()[0])
     except sqlite3.DatabaseError as error:
         if error.sqlite_errorcode & 0xff == sqlite3.SQLITE_NOTADB:
-            raise EngineError('%s is not a NEO database' % path)
+            raise CorruptFile('%s is not a NEO database' % path)
         raise
     finally:
         connection.close()
