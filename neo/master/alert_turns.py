@@ -5,11 +5,10 @@ from collections.abc import Callable
 from ..cluster.ids import node_order
 from ..cluster.monitoring.alert_merging import merged
 from ..cluster.nodes.node import Node, Peer
+from ..cluster.notes.declared import ALERTS, Alert
 from ..protocol.packets import AlertsKnown, AlertsSent
 from ..protocol.types import SentAlert
 from .notes import Notes
-
-NOTE = 'alerts'
 
 
 class SentAlerts:
@@ -48,14 +47,7 @@ class SentAlerts:
                 self._node.send(peer, packet)
 
     def save(self, notes: Notes) -> None:
-        notes.put_records(NOTE, [
-            ((alert.subject, alert.kind, alert.text),
-             (alert.destination, alert.time, alert.times,
-              int(alert.is_open), int(alert.needs_check)))
-            for alert in self._alerts])
+        notes.put(ALERTS, *[Alert(*alert) for alert in self._alerts])
 
     def load(self, notes: Notes) -> None:
-        self._merge([
-            SentAlert(destination, subject, kind, text, time, times, bool(is_open), bool(needs))
-            for (subject, kind, text), (destination, time, times, is_open, needs)
-            in notes.records(NOTE, 3, 5)])
+        self._merge([SentAlert(*alert) for alert in notes.read(ALERTS)])

@@ -1,37 +1,37 @@
 """How far transactions were imported, and whether a migration is unfinished
 (docs/design/backups.md, "The age of the last backup")."""
 
+from ..cluster.notes.declared import BEFORE_COMMITS, IMPORTED, MIGRATION, TimelineTid
+from ..cluster.notes.layout import Declared
 from ..cluster.table.timelines import since
 from ..protocol.types import MAX_TID
 from .notes import Notes
 from .tables import Tables
 
-IMPORTED, MIGRATION, BEFORE_COMMITS = 'imported', 'migration', 'imported before commits'    # notes
-
 
 class TimelineNote:
     """A note of one tid, with the timeline in which it was written."""
 
-    def __init__(self, name: str, notes: Notes, tables: Tables) -> None:
-        self._name, self._notes, self._tables = name, notes, tables
+    def __init__(self, kind: Declared[TimelineTid], notes: Notes, tables: Tables) -> None:
+        self._kind, self._notes, self._tables = kind, notes, tables
 
     def put(self, tid: int) -> None:
         assert self._tables.history is not None
-        self._notes.put(self._name, tid, texts=(self._tables.history.hex(),))
+        self._notes.put(self._kind, TimelineTid(self._tables.history.hex(), tid))
 
     def clear(self) -> None:
-        self._notes.put(self._name)
+        self._notes.put(self._kind)
 
-    def _read(self) -> tuple[str, int]:
+    def _read(self) -> TimelineTid:
         """Return the timeline and the tid, which is 0 if the note is missing or invalid."""
-        for (history,), (tid,) in self._notes.records(self._name, 1, 1):
-            if tid <= MAX_TID:
-                return history, tid
-        return '', 0
+        for noted in self._notes.read(self._kind):
+            if noted.tid <= MAX_TID:
+                return noted
+        return TimelineTid('', 0)
 
     def written(self) -> int:
         """Return the tid as it was written, or 0."""
-        return self._read()[1]
+        return self._read().tid
 
     def remaining(self) -> int:
         """Return the tid, or the lower one to which the cluster was truncated since."""

@@ -6,18 +6,18 @@ from ..cluster.formatting import printable
 from ..cluster.ids import time_of, utc
 from ..cluster.nodes.context import Gathering
 from ..cluster.nodes.node import Node, Peer, Refused
+from ..cluster.notes.declared import (BACKUP_TIMELINE, CHECKED_BACKUPS, DIVERGED_BACKUPS,
+                                      FAILED_CHECKS, Directory, Failure)
+from ..cluster.notes.layout import Declared
 from ..cluster.table.timelines import is_removed
 from ..protocol.limits import CLOCK_TOLERANCE, FOLLOWER_LAG, MAX_NAME
 from ..protocol.packets import KeepBackup, ReportBackup
 from ..protocol.types import MAX_TID, Backup, BackupAge, ErrorCode, NodeKind
 from .import_progress import Imports, TimelineNote
 from .members import Members
-from .notes import Notes, Record
+from .notes import Notes
 from .tables import Tables
 
-TIMELINE, FAILED_CHECK = 'backup timeline', 'failed backup check'       # notes
-DIVERGENCE = 'diverged backups'         # a note too
-FOUND = 'checked backups'       # a note of the directories in which a check has found a backup
 MAX_FOUND = 64                  # directories; the one that was checked longest ago is forgotten
 MAX_FAILURES = 8                # directories; their descriptions have to fit in one Text
 FAILURE_LIFETIME = 30 * 86400   # seconds; several weekly checks, so only a retired directory ends
@@ -29,7 +29,7 @@ class Backups:
                  imports: Imports) -> None:
         self._node, self._members, self._tables = node, members, tables
         self._notes, self._imports = notes, imports
-        self._timeline = TimelineNote(TIMELINE, notes, tables)
+        self._timeline = TimelineNote(BACKUP_TIMELINE, notes, tables)
         self.last: Backup | None = None
         self._writing = False           # storages have not answered yet
 
@@ -64,46 +64,45 @@ class Backups:
         self._imports.record(previous, last)
 
     def checked(self, directory: str, passed: bool) -> None:
-        self._record(FAILED_CHECK, directory, not passed, int(self._node.now))
+        self._record(FAILED_CHECKS, directory, not passed, int(self._node.now))
 
     def was_found(self, directory: str) -> bool:
         """Return whether a check has found a backup there.  A mirror is known in no other way."""
-        return directory in self._notes.texts(FOUND)
+        return Directory(directory) in self._notes.read(CHECKED_BACKUPS)
 
     def set_found(self, directory: str, is_found: bool) -> None:
-        found = [other for other in self._notes.texts(FOUND) if other != directory]
+        found = [other for other in self._notes.read(CHECKED_BACKUPS) if other.path != directory]
         if is_found:
-            found.append(directory)
-        self._notes.put(FOUND, texts=tuple(found[-MAX_FOUND:]))
+            found.append(Directory(directory))
+        self._notes.put(CHECKED_BACKUPS, *found[-MAX_FOUND:])
 
     def set_diverged(self, directory: str, is_undecided: bool) -> None:
         hour = int(self._node.now) // 3600 * 3600       # --follow reports every few seconds
-        self._record(DIVERGENCE, directory, is_undecided, hour)
+        self._record(DIVERGED_BACKUPS, directory, is_undecided, hour)
 
-    def _record(self, note: str, directory: str, has_failed: bool, time: int) -> None:
-        failures = [(texts, numbers) for texts, numbers in self._failures(note)
-                    if texts != (directory,)]
+    def _record(self, note: Declared[Failure], directory: str, has_failed: bool, time: int) -> None:
+        failures = [failure for failure in self._failures(note) if failure.path != directory]
         if has_failed:
-            failures.append(((directory,), (time,)))
-        self._notes.put_records(note, failures[-MAX_FAILURES:])
+            failures.append(Failure(directory, time))
+        self._notes.put(note, *failures[-MAX_FAILURES:])
 
-    def _failures(self, note: str) -> list[Record]:
-        """Return the directory and time of recent failures, oldest first.  An earlier primary's
-        clock may have been ahead, but a time in the far future is invalid."""
-        return [(texts, times) for texts, times in self._notes.records(note, 1, 1)
-                if abs(self._node.now - times[0]) < FAILURE_LIFETIME][-MAX_FAILURES:]
+    def _failures(self, note: Declared[Failure]) -> list[Failure]:
+        """Return the recent failures, oldest first.  An earlier primary's clock may have been
+        ahead, but a time in the far future is invalid."""
+        return [failure for failure in self._notes.read(note)
+                if abs(self._node.now - failure.time) < FAILURE_LIFETIME][-MAX_FAILURES:]
 
     def failed_check(self) -> str:
         """Return a description of the directories whose last check has failed, or ''."""
         return ', and '.join(
             'the check of the backup in %s failed at %s' % (
-                printable(directory)[-MAX_NAME:], utc(time))
-            for (directory,), (time,) in self._failures(FAILED_CHECK))
+                printable(failure.path)[-MAX_NAME:], utc(failure.time))
+            for failure in self._failures(FAILED_CHECKS))
 
     def diverged(self) -> str:
         """Return the directories that have undecided branches, or ''."""
-        return ' and '.join(sorted(printable(directory)[-MAX_NAME:]
-                                   for (directory,), _ in self._failures(DIVERGENCE)))
+        return ' and '.join(sorted(printable(failure.path)[-MAX_NAME:]
+                                   for failure in self._failures(DIVERGED_BACKUPS)))
 
     def learn(self, backup: Backup) -> None:
         """Record a backup, unless it is dated in the future: it would hide all later ones."""

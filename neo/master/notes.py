@@ -2,45 +2,49 @@
 (docs/design/policies.md)."""
 
 from ..cluster.nodes.node import Node, Peer
-from ..cluster.nodes.note_merging import merged
+from ..cluster.notes import declared
+from ..cluster.notes.layout import Content, Declared, Record
+from ..cluster.notes.merging import merged
 from ..protocol.packets import KeepNotes
 from ..protocol.types import Note, NodeKind
 from .leading.candidate import Candidate
 from .members import Members
 
-Record = tuple[tuple[str, ...], tuple[int, ...]]        # texts and numbers
-
 
 class Notes:
-    """A note is a few numbers under a name.  It costs no table and no fsync, so a successor may
-    find an older version of it, or none: readers must validate it, and stay safe without it."""
+    """A note is a few records under a name; neo/cluster/notes/declared.py lists them all.  It costs
+    no table and no fsync, so a successor may find an older version of it, or none: readers must
+    validate it, and stay safe without it.  Notes of other releases are kept, and passed on."""
 
     def __init__(self, node: Node, members: Members, candidate: Candidate) -> None:
         self._node, self._members, self._candidate = node, members, candidate
         self._notes: dict[str, Note] = {}
 
-    def get(self, name: str) -> tuple[int, ...]:
-        return self._notes[name].numbers if name in self._notes else ()
+    def read(self, kind: Declared[Record]) -> list[Record]:
+        if kind.name not in self._notes:
+            return []
+        return kind.decode(self._content(kind.name))
 
-    def texts(self, name: str) -> tuple[str, ...]:
-        return self._notes[name].texts if name in self._notes else ()
+    def first(self, kind: Declared[Record]) -> Record | None:
+        """Return the record of a note that has one at most."""
+        return next(iter(self.read(kind)), None)
 
-    def records(self, name: str, texts: int, numbers: int) -> list[Record]:
-        """Return a note as records of so many texts and numbers."""
+    def _content(self, name: str) -> Content:
         note = self._notes.get(name)
-        return [] if note is None else list(zip(zip(*[iter(note.texts)] * texts),
-                                                zip(*[iter(note.numbers)] * numbers)))
+        if note is None:
+            return Content()
+        return Content(note.numbers, note.texts)
 
-    def put_records(self, name: str, records: list[Record]) -> None:
-        self.put(name, *[number for _, numbers in records for number in numbers],
-                 texts=tuple([text for texts, _ in records for text in texts]))
-
-    def put(self, name: str, *numbers: int, texts: tuple[str, ...] = ()) -> None:
-        term, previous = self._candidate.term, self._notes.get(name)
-        if (numbers, texts) == ((previous.numbers, previous.texts) if previous else ((), ())):
+    def put(self, kind: Declared[Record], *records: Record) -> None:
+        """Replace all records of a note.  Without any, this clears it."""
+        name = kind.name
+        assert declared.ALL.get(name) is kind, 'the note %r is not declared' % name
+        content = kind.encode(records)
+        if content == self._content(name):
             return
+        term, previous = self._candidate.term, self._notes.get(name)
         serial = previous.serial + 1 if previous and previous.term == term else 0
-        note = self._notes[name] = Note(name, term, serial, numbers, texts)
+        note = self._notes[name] = Note(name, term, serial, content.numbers, content.texts)
         for peer in self._members.obedient():
             if peer.kind == NodeKind.STORAGE:
                 self._node.send(peer, KeepNotes((note,)))

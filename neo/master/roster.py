@@ -7,13 +7,13 @@ from typing import NamedTuple
 from ..cluster.addresses import is_wildcard
 from ..cluster.ids import node_id, node_order, number_of
 from ..cluster.nodes.node import Node, Peer
+from ..cluster.notes.declared import ROSTER, Daemon
 from ..protocol.limits import MAX_ABSENT_ADMINS, MAX_MACHINE, NOTE_TEXTS
 from ..protocol.packets import Identify
 from ..protocol.types import Address, ClusterState, NodeInfo, NodeKind
 from .members import Members
-from .notes import Notes, Record
+from .notes import Notes
 
-NOTE = 'roster'
 TEXTS = 5                       # of a record in the note
 OVERLAP = 60.0                  # seconds by which an admin node may precede its predecessor's end
 ADMIN = NodeKind.ADMIN
@@ -33,8 +33,8 @@ class Place(NamedTuple):
     def port(self) -> int:
         return self.address.port if self.address else 0
 
-    def record(self, id: str) -> Record:
-        return (id, self.name, self.host, self.label, self.source), (self.port,)
+    def record(self, id: str) -> Daemon:
+        return Daemon(id, self.name, self.host, self.port, self.label, self.source)
 
 
 def _is_local(host: str) -> bool:
@@ -56,7 +56,7 @@ class Roster:
         self._node, self._members = node, members
         self._places: dict[str, Place] = {}
         self._newcomers: dict[str, float] = {}      # admin nodes without a predecessor: since when
-        self._noted: list[Record] = []      # as last saved or loaded
+        self._noted: list[Daemon] = []      # as last saved or loaded
 
     # -- admin nodes --------------------------------------------------------------------------
     def absent(self) -> list[str]:
@@ -167,7 +167,7 @@ class Roster:
         staying = {node.id, *masters, *members.joined, *members.added(),
                    *self.absent()[-MAX_ABSENT_ADMINS:]}
         if node.phase != ClusterState.RUNNING:      # the members may not be known yet
-            staying.update([texts[0] for texts, _ in self._noted])
+            staying.update([daemon.id for daemon in self._noted])
         self._places = {id: place for id, place in places.items() if id in staying}
 
     def save(self, notes: Notes) -> None:
@@ -175,17 +175,17 @@ class Roster:
         if self._noted or any(map(_is_admin, self._places)):
             self._noted = [self._places[id].record(id)
                            for id in sorted(self._places, key=node_order)[:NOTE_TEXTS // TEXTS]]
-            notes.put_records(NOTE, self._noted)
+            notes.put(ROSTER, *self._noted)
 
     def load(self, notes: Notes) -> None:
         """Adopt the roster of an earlier primary.  Connected admin nodes keep their ids."""
-        records = notes.records(NOTE, TEXTS, 1)
+        records = notes.read(ROSTER)
         if records == self._noted:
             return
         self._noted = records
         self._places = {
             id: Place(name, Address(host, port) if host else None, label[:MAX_MACHINE], source)
-            for (id, name, host, label, source), (port,) in records
+            for id, name, host, port, label, source in records
             if re.fullmatch('[MSA][1-9][0-9]{0,8}', id) and port < 1 << 16}
         admins = {id: self._settled(_place_of(peer)) for id, peer in self._members.admins.items()}
         # Those that have not moved come first, so that nobody else takes their place.

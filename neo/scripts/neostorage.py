@@ -15,6 +15,7 @@ from ..runtime.system.output import program
 from ..storage import engine
 from ..storage.engine.interface import EngineError
 from ..storage.node import Storage
+from ..storage.notes import note_of_file
 from ..storage.replication.replicator import QUIET_PAGES
 from .arguments import hide
 from .daemon.lifecycle import run_daemon
@@ -105,7 +106,7 @@ def installer_notes(conf: str | None) -> tuple[Note, ...]:
         content = Path(conf).with_suffix(earlier_backup.SUFFIX).read_bytes()
     except OSError:
         return ()
-    return (earlier_backup.note_of_file(content),)
+    return (note_of_file(content),)
 
 
 def make(options, address):

@@ -12,8 +12,9 @@ from typing import Any
 
 from ..admin.node import Admin
 from ..cluster.nodes.node import Node
+from ..cluster.notes.declared import WAITING_PACK
 from ..master.node import Master
-from ..master.serving.history.standby_waits import STALLED, WAITING
+from ..master.serving.history.standby_waits import STALLED
 from ..protocol.limits import MiB
 from ..storage.node import Storage
 from .process import Process
@@ -98,7 +99,7 @@ class Besieged(Run):
     def _settle(self) -> None:
         # A liar may have posed as a standby, for whose return a new primary delays a pack.
         primary = self.sim.primary()
-        if primary is not None and primary.notes.get(WAITING):
+        if primary is not None and primary.notes.read(WAITING_PACK):
             self._pass(STALLED)
         super()._settle()
 

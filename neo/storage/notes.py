@@ -1,11 +1,21 @@
 """Keeps the primary's notes for its successors (neo/master/notes.py)."""
+from ..cluster.formatting import printable
 from ..cluster.nodes.node import Peer, handles
-from ..cluster.nodes.note_merging import merged
+from ..cluster.notes.declared import EARLIER_BACKUP, AwaitedBackup
+from ..cluster.notes.merging import merged
+from ..protocol.limits import MAX_NAME
 from ..protocol.packets import KeepNotes
 from ..protocol.types import ClusterState, NodeKind, Note
 from .base import StorageBase
 
 NOTES = 'notes'                 # a named value outside State: older releases ignore it
+
+
+def note_of_file(content: bytes) -> Note:
+    """Return the installer's file as a note, which any version from a primary replaces."""
+    host, _, location = content.decode(errors='replace').strip().partition('\n')
+    record = AwaitedBackup(printable(host)[:MAX_NAME], printable(location)[:MAX_NAME], confirmed=0)
+    return Note(EARLIER_BACKUP.name, 0, 0, *EARLIER_BACKUP.encode([record]))
 
 
 def _kept(node: StorageBase) -> dict[str, Note]:

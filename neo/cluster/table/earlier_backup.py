@@ -3,12 +3,8 @@
 import shlex
 from typing import NamedTuple
 
-from ...protocol.limits import MAX_NAME
-from ...protocol.types import Note
-from ..formatting import printable
 from .blob_settings import SCHEME
 
-NOTE = 'earlier backup'         # an EarlierBackup, and the last term that has confirmed it, or 0
 SUFFIX = '.earlier-backup'      # of the installer's file, in place of that of neo.conf
 IMPORTER = ' (neomigrate)'      # ends the name of the only application that may write meanwhile
 
@@ -36,9 +32,3 @@ class EarlierBackup(NamedTuple):
         kept = shlex.quote(self.location + suffix)
         return text + ('move it aside on %s: `mv -T %s %s && install -d -o neo -m 700 %s`'
                        % (self.host, present, kept, present))
-
-
-def note_of_file(content: bytes) -> Note:
-    """Return the installer's file as a note, which any version from a primary replaces."""
-    host, _, location = content.decode(errors='replace').strip().partition('\n')
-    return Note(NOTE, 0, 0, (0,), (printable(host)[:MAX_NAME], printable(location)[:MAX_NAME]))

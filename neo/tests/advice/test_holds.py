@@ -9,6 +9,7 @@ from typing import Any
 import pytest
 
 from neo.cluster.nodes.roles import FOLLOWER
+from neo.cluster.notes.declared import DIRECTORIES
 from neo.protocol.limits import MAX_STANDBYS
 from neo.protocol.packets import (AdoptPolicies, DescribeHolds, HoldHistory, KeepBackup,
                                   ReportBackup, ReportBackupCheck, SetDeletion, SetPolicy, Truncate)
@@ -147,7 +148,7 @@ def test_directories_that_are_used_once_do_not_displace_the_others():
     neoctl = Stepped(desk.talk)
     assert len(holds(neoctl)) == MAX_STANDBYS + 1
     assert holding(neoctl) == [NIGHTLY, 'db1:/%d' % key]
-    assert desk.talk.node.notes.get('directories')[::3] == (1,)     # all that NEO 2.2 reads
+    assert [holder.key for holder in desk.talk.node.notes.read(DIRECTORIES)] == [1]    # for NEO 2.2
     desk.talk.client().say(HoldHistory(HoldKind.BACKUP, 0, 9))
     assert 'db1:/9' in holding(neoctl)
 

@@ -3,12 +3,14 @@ from typing import Any
 
 import pytest
 
-from neo.cluster.table.earlier_backup import IMPORTER, NOTE, EarlierBackup, note_of_file
+from neo.cluster.notes.declared import EARLIER_BACKUP
+from neo.cluster.table.earlier_backup import IMPORTER, EarlierBackup
 from neo.protocol.packets import (AdoptFacts, DescribeIds, Error, FindLast, Finish, KeepNotes,
                                   RemoveAbove, ReportMigration, ResumePolicies, Settle, Truncate,
                                   WriteTable)
 from neo.protocol.types import Cut, Imported, Member, Note
 
+from neo.storage.notes import note_of_file
 from .conversation import Conversation, begin, finish, grant, lock, table, write, write_all
 from .test_truncation import recovered, told
 
@@ -128,4 +130,4 @@ def test_the_next_primary(note: Note, last_tid: int, changes: dict[str, Any],
     write(storage)
     storage.reply(Settle, last_tid)
     assert bool(refusal(talk)) == is_refused
-    assert bool(talk.node.notes.texts(NOTE)) == is_refused
+    assert bool(talk.node.notes.read(EARLIER_BACKUP)) == is_refused

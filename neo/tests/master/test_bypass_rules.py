@@ -3,13 +3,14 @@ from collections.abc import Callable
 
 import pytest
 
+from neo.cluster.notes.declared import USUAL_DELAYS, UsualDelay
 from neo.master.serving.reachability.delay_probes import DelayProbes
 from neo.master.serving.reachability.delays import HEALTHY, LONGEST_STALL, Delays, Excuses
 from neo.master.serving.reachability.exclusions import Exclusions
 from neo.master.serving.reachability.slow_storages import (AS_USUAL, DISPUTED, IN_DOUBT, NO_QUORUM,
                                                            NO_REPLICA, OLDER_RELEASE,
                                                            SEVERAL_MACHINES, TURNED_OFF,
-                                                           UNHEALTHY_COPIES, USUAL, SlowStorages,
+                                                           UNHEALTHY_COPIES, SlowStorages,
                                                            set_bypasses_slow)
 from neo.protocol.limits import DELAY_FLOOR, PEER_TIMEOUT, REACHABLE_FOR
 from neo.protocol.packets import ConditionChanged, FoundBroken, MeasureDelay, SetReplicas
@@ -227,13 +228,14 @@ def test_the_usual_delay_is_noted_again_once_it_has_more_than_doubled() -> None:
     for usual, noted in (.01, 10_000), (.02, 10_000), (.03, 30_000), (.01, 10_000):
         node.delays.of('S1').usual = usual
         rules.note_usual_delays()
-        assert node.notes.records(USUAL, 1, 1) == [(('S2',), (1000,)), (('S1',), (noted,))]
+        assert node.notes.read(USUAL_DELAYS) == [('S2', 1000), ('S1', noted)]
 
 
 def test_the_next_primary_adopts_only_plausible_usual_delays() -> None:
     desk = mirrored()
     node = desk.talk.node
-    node.notes.put(USUAL, 10_000, int(PEER_TIMEOUT * 1e6), 10_000, texts=('S1', 'S2', 'S9'))
+    node.notes.put(USUAL_DELAYS, UsualDelay('S1', 10_000),
+                   UsualDelay('S2', int(PEER_TIMEOUT * 1e6)), UsualDelay('S9', 10_000))
     rules_of(desk)
     assert [node.delays.of(id).usual for id in ('S1', 'S2', 'S9')] == [.01, None, None]
 

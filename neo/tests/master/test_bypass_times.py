@@ -3,8 +3,9 @@ from collections.abc import Collection
 
 import pytest
 
+from neo.cluster.notes.declared import BYPASS_TIMES, BypassTime
 from neo.cluster.table.policies import LONGEST
-from neo.master.serving.reachability.bypass_times import (HEALTHY_DAY, NOTE, WHILE_ASIDE,
+from neo.master.serving.reachability.bypass_times import (HEALTHY_DAY, WHILE_ASIDE,
                                                           WHILE_HEALTHY, BypassTimes)
 from neo.protocol.types import MAX_ID
 
@@ -133,7 +134,7 @@ def test_a_failover_loses_only_minutes_of_the_healthy_day(seconds: float, is_not
 
 def test_an_absurd_sum_in_the_note_is_limited() -> None:
     site = Counting()
-    site.node.notes.put(NOTE, MAX_ID, 0, 1, texts=('S1',))
+    site.node.notes.put(BYPASS_TIMES, BypassTime('S1', MAX_ID, 0, True))
     site.fail_over()
     assert site.times.total('S1') == LONGEST
 

@@ -4,6 +4,7 @@ from typing import Any
 import pytest
 
 from neo.cluster.nodes.roles import CLIENT, FOLLOWER, READER, WATCHER
+from neo.cluster.notes.declared import DIRECTORIES
 from neo.cluster.table.cluster_version import TOO_OLD
 from neo.cluster.table.policies import KEEP_HISTORY
 from neo.master.serving.history.registry import Dependent, Registry
@@ -11,7 +12,7 @@ from neo.master.serving.settings.finalize import RECONNECTING
 from neo.protocol.packets import (DescribeSite, Error, Finalize, Follow, ForgetAdmin, HoldHistory,
                                   KeepBackup, RelaySite, ReleaseHold, ReportBackup, RequestTerm,
                                   SetPolicy, Settle, Sync, WriteTable)
-from neo.protocol.types import Attempt, ErrorCode, HoldKind, Lag, NodeKind
+from neo.protocol.types import Attempt, ErrorCode, HoldKind, Lag, NodeKind, Note
 from neo.protocol.versions import NEO_2_2, NEO_2_3
 
 from .conversation import Conversation, Desk, grant, running, table, write_all
@@ -161,10 +162,11 @@ def test_one_upgraded_copy_does_not_vouch_for_the_others() -> None:
     def read() -> Registry:
         return Registry(node.cluster.id, node.tables, node.backups, node.notes, node.amounts.holds,
                         lambda: 200)
-    node.notes.put('directories', 0xb1, 0, 100, 0xb2, 0, 100)       # as NEO 2.2 does
+    node.notes.learn((Note('directories', 0, 0, (0xb1, 0, 100, 0xb2, 0, 100), ()),))  # of NEO 2.2
     read().put(Dependent(HoldKind.BACKUP, 0xb1, 5, 200, name='db1:/backup', release='2.3'))
     assert [entry.key for entry in read().not_upgraded(HoldKind.BACKUP)] == [0xb2]
-    assert node.notes.get('directories') == (0xb1, 5, 200, 0xb2, 0, 100)    # as it reads them
+    stored = DIRECTORIES.encode(node.notes.read(DIRECTORIES))
+    assert stored.numbers == (0xb1, 5, 200, 0xb2, 0, 100)    # as it reads them
 
 
 @pytest.mark.parametrize('wanted', [NEO_2_2, NEO_2_3])

@@ -1,7 +1,8 @@
 """The primary's notes of failed checks and of imports are bounded, and validated."""
-from neo.master import import_progress, last_backup
+from neo.cluster.notes.declared import FAILED_CHECKS, IMPORTED, Failure
+from neo.master import last_backup
 from neo.protocol.limits import MAX_NAME, MAX_TEXT
-from neo.protocol.types import MAX_TID
+from neo.protocol.types import MAX_TID, Note
 from neo.simulation.simulation import Simulation
 
 
@@ -13,7 +14,7 @@ def test_failures_are_bounded_and_expire() -> None:
     assert text.count('failed') == last_backup.MAX_FAILURES and '/19 ' in text
     assert len(text) <= MAX_TEXT
     expired = int(master.now) - last_backup.FAILURE_LIFETIME
-    master.notes.put(last_backup.FAILED_CHECK, expired, expired + 60, texts=('/retired', '/weekly'))
+    master.notes.put(FAILED_CHECKS, Failure('/retired', expired), Failure('/weekly', expired + 60))
     text = master.backups.failed_check()
     assert '/weekly' in text and '/retired' not in text
 
@@ -29,8 +30,8 @@ def test_the_mirror_that_was_checked_longest_ago_is_forgotten() -> None:
 
 def test_invalid_notes_are_ignored() -> None:
     master = Simulation(storages=1).start().primary()
-    master.notes.put(last_backup.FAILED_CHECK, 1 << 62, texts=('/x',))
+    master.notes.put(FAILED_CHECKS, Failure('/x', 1 << 62))
     assert master.backups.failed_check() == ''
     for number, texts in (MAX_TID + 1, ('00',)), (1, ()):
-        master.notes.put(import_progress.IMPORTED, number, texts=texts)
+        master.notes.learn((Note(IMPORTED.name, 0, 0, (number,), texts),))
         assert master.imports.last.written() == master.imports.last.remaining() == 0

@@ -3,11 +3,12 @@ from typing import Any
 
 import pytest
 
+from neo.cluster.notes.declared import SCHEDULED_PACK, WAITING_PACK, ScheduledPack, WaitingPack
 from neo.cluster.table.collecting import WORKER
 from neo.master.serving.history.holds import AWAY
-from neo.master.serving.history.packing import CLAIM, SCHEDULED
+from neo.master.serving.history.packing import CLAIM
 from neo.master.serving.history.pruning import RETRY
-from neo.master.serving.history.standby_waits import STALLED, WAITING
+from neo.master.serving.history.standby_waits import STALLED
 from neo.protocol import packets
 from neo.protocol.limits import PEER_TIMEOUT, PRUNED_AT_ONCE
 from neo.protocol.packets import (FindRecorded, HoldHistory, ListEmptied, MeasureGrowth,
@@ -148,9 +149,9 @@ def test_a_client_learns_that_its_pack_waits_for_a_standby_and_the_note_ends_wit
     site.answer_all()
     assert site.client.last(packets.PackAdvanced)[0].awaits_standby
     assert site.serving.packing.awaited == 'a standby to copy that history'
-    assert site.talk.node.notes.get(WAITING)
+    assert site.talk.node.notes.read(WAITING_PACK)
     site.jump(STALLED + 1)
-    assert site.table.last_pack.tid == site.last and not site.talk.node.notes.get(WAITING)
+    assert site.table.last_pack.tid == site.last and not site.talk.node.notes.read(WAITING_PACK)
 
 
 def test_a_repeated_pack_removes_the_metadata_that_the_first_one_has_kept() -> None:
@@ -196,7 +197,7 @@ def test_only_the_next_primary_of_a_standby_runs_an_adopted_pack(is_standby: boo
 def test_a_stale_note_does_not_make_a_finished_pack_wait_for_a_standby() -> None:
     site = Timed()
     site.ask(site.client, OrderPack(site.last, 0))
-    site.talk.node.notes.put(WAITING, site.last, int(site.talk.now))
+    site.talk.node.notes.put(WAITING_PACK, WaitingPack(site.last, int(site.talk.now)))
     site.next_term()
     site.ask(site.client, HoldHistory(HoldKind.STANDBY, site.first, 7))
     assert not site.serving.packing.awaits_standby()
@@ -270,12 +271,12 @@ def scheduling(collects: bool = True) -> Branching:
 
 
 def has_forgotten_the_collection(site: Branching) -> bool:
-    return not site.table.last_pack.collected and not site.talk.node.notes.get(SCHEDULED)
+    return not site.table.last_pack.collected and not site.talk.node.notes.read(SCHEDULED_PACK)
 
 
 @pytest.mark.parametrize('collects', [False, True])
 def test_a_pack_is_noted_only_if_it_collects(collects: bool) -> None:
-    assert bool(scheduling(collects).talk.node.notes.get(SCHEDULED)) == collects
+    assert bool(scheduling(collects).talk.node.notes.read(SCHEDULED_PACK)) == collects
 
 
 def test_the_next_primary_runs_a_collection_up_to_the_last_visible_transaction() -> None:
@@ -292,7 +293,7 @@ def test_the_next_primary_forgets_a_collection_whose_deletions_are_hidden() -> N
 
 def test_the_next_primary_forgets_a_collection_whose_deletions_it_lacks() -> None:
     site = scheduling()
-    site.talk.node.notes.put(SCHEDULED, site.first, site.last + 1)
+    site.talk.node.notes.put(SCHEDULED_PACK, ScheduledPack(site.first, site.last + 1))
     site.next_term()
     assert has_forgotten_the_collection(site)
 

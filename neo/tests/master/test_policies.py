@@ -2,6 +2,7 @@
 import pytest
 
 from neo.cluster.monitoring import summary
+from neo.cluster.notes.declared import CHECKPOINT, Checkpoint
 from neo.cluster.table.policies import LONGEST, NEW_CLUSTER, POLICIES
 from neo.protocol.packets import DescribeCluster, SetPolicy
 from neo.protocol.types import NO_POLICIES
@@ -49,17 +50,17 @@ def test_settings_and_notes_survive_a_restart_of_everything() -> None:
     ctl = Neoctl(sim)
     assert ctl.ask(SetPolicy('rebuild-after', 90)).message == (
         'rebuild-after is 90 seconds; it was never')
-    sim.primary().notes.put('progress', 1, 2)
+    sim.primary().notes.put(CHECKPOINT, Checkpoint((1, 2)))
     sim.run_for(2)
     sim.kill('S2')
     sim.run_for(2)
-    sim.primary().notes.put('progress', 3)      # S2 keeps the older version
+    sim.primary().notes.put(CHECKPOINT, Checkpoint((3,)))      # S2 keeps the older version
     sim.run_for(2)
     sim.kill('M1', 'S1')
     sim.restart('M1', 'S2', 'S1')
     assert sim.run_for(30, sim.running)
     sim.run_for(5)
-    assert sim.primary().notes.get('progress') == (3,)
+    assert sim.primary().notes.first(CHECKPOINT) == Checkpoint((3,))
     found = summary.policies(ctl.ask(DescribeCluster()))
     assert [it['value'] for it in found.values()] == ['90s', 'never', 'all', 'never']
     sim.close()

@@ -1,6 +1,7 @@
 """How long the primary reports what the cluster was restored from."""
 import pytest
 
+from neo.cluster.notes.declared import RESTORED_FROM
 from neo.protocol.packets import Error, IsPacking, KeepNotes, RecordRestore, ReserveOids, Truncate
 from neo.protocol.types import Note, RestoredFrom
 
@@ -42,9 +43,9 @@ def test_the_record_outlasts_its_restore_but_not_the_next_one(site: Branching) -
 
 def test_a_truncation_voids_the_record_without_touching_it(site: Branching) -> None:
     notes = site.talk.node.notes
-    before = notes.get('restored from')
+    before = notes.read(RESTORED_FROM)
     site.order(Truncate(0))
-    assert notes.get('restored from') == before
+    assert notes.read(RESTORED_FROM) == before
     assert recorded(site) is None
 
 

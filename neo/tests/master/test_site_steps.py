@@ -4,8 +4,8 @@ from typing import Any
 import pytest
 
 from neo.cluster.ids import standby_key
+from neo.cluster.notes.declared import COLLECTION, STANDBYS
 from neo.cluster.table.timeline_ids import Event, start_of
-from neo.master.serving.history.collection_schedule import NOTE
 from neo.protocol import packets
 from neo.protocol.limits import (MAX_EPOCH_STEP, RESTART_IDLE, SWITCH_LAG, SWITCH_PAUSE,
                                  SWITCH_PREPARE)
@@ -113,13 +113,13 @@ def test_a_promotion_notes_a_hold_for_the_previous_upstream(command: Any, text: 
     site.ask(site.watcher, HoldHistory(HoldKind.STANDBY, site.first, key))
     site.admin.say(command)
     assert site.has_logged_order(text)
-    assert site.talk.node.notes.get('standbys')[:2] == (key, site.last if command is STOP else 0)
+    assert site.talk.node.notes.first(STANDBYS)[:2] == (key, site.last if command is STOP else 0)
 
 
 def test_a_standby_notes_that_a_collection_may_be_unfinished() -> None:
     site = Standby()
     site.ask(site.client, packets.AdoptPolicies(site.table.policies._replace(keep_history=DAY)))
-    *_, is_unfinished = site.talk.node.notes.get(NOTE)
+    *_, is_unfinished = site.talk.node.notes.first(COLLECTION)
     assert is_unfinished
 
 

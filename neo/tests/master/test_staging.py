@@ -3,6 +3,7 @@ from typing import Any
 
 import pytest
 
+from neo.cluster.notes.declared import STAGING
 from neo.cluster.table.collecting import SWEEPER
 from neo.protocol.packets import (AdoptFacts, BeginRefresh, DescribeIds, Error, KeepNotes, NextOid,
                                   ReportBackup, Truncate, UnmarkStaging, WriteTable)
@@ -157,7 +158,7 @@ def test_before_the_table_is_committed(stage: Stage) -> None:
     before = stage.mark()
     stage.tool.say(stage.request(source='/other'))
     assert stage.mark() == before
-    assert len(stage.node.notes.get('staging')) == 2
+    assert len(stage.node.notes.read(STAGING)) == 2
     assert 'another change' in stage.refused()
     stage.admin.say(UnmarkStaging())
     assert 'another change' in stage.admin.take(Error)[0].message

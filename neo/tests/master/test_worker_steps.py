@@ -5,9 +5,10 @@ from typing import Any
 
 import pytest
 
+from neo.cluster.notes.declared import COLLECTION
 from neo.cluster.table.collecting import nothing_removed
 from neo.master.serving.buckets.blob_deletion import POLL
-from neo.master.serving.history.collection_schedule import CHECKPOINTS, NOTE, PATIENT_FAILURES
+from neo.master.serving.history.collection_schedule import CHECKPOINTS, PATIENT_FAILURES
 from neo.protocol import packets
 from neo.protocol.packets import Collect, SetPolicy, StopCollecting, StopSweeping, Sweep
 from neo.protocol.types import CHUNKS, NOT_SWEPT, Bucket, ErrorCode, Imported, Outcome
@@ -77,7 +78,7 @@ def test_candidates_are_ripe_for_the_collection_that_waited_for_them() -> None:
     site = collecting()
     first = complete(site, spares=True)
     site.jump(LIMITS.grace / CHECKPOINTS)
-    assert LIMITS.grace / CHECKPOINTS in site.talk.node.notes.get(NOTE)
+    assert LIMITS.grace / CHECKPOINTS == site.talk.node.notes.first(COLLECTION).age
     site.jump(LIMITS.grace - LIMITS.grace / CHECKPOINTS)
     second = complete(site)
     assert second.are_ripe and second.candidates == first.key

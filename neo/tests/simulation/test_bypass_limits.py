@@ -4,6 +4,7 @@ from typing import Any
 
 import pytest
 
+from neo.cluster.notes.declared import USUAL_DELAYS, UsualDelay
 from neo.protocol.packets import SetMaintenance
 from neo.protocol.types import MAX_ID
 
@@ -74,7 +75,7 @@ def test_a_slow_primary_does_not_hand_over_to_a_master_in_maintenance() -> None:
 
 def test_an_absurd_note_of_a_usual_delay_stops_no_master() -> None:
     site = Site().start(is_loaded=False)
-    site.sim.primary().notes.put_records('usual delays', [(('S2',), (MAX_ID,))])
+    site.sim.primary().notes.put(USUAL_DELAYS, UsualDelay('S2', MAX_ID))
     site.sim.run_for(1)
     Simulated(site.sim)('set', 'primary', 'M2')
     site.sim.run_for(10)

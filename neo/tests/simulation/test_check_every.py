@@ -4,6 +4,8 @@ from typing import Any
 import pytest
 
 from neo.cluster.monitoring import summary
+from neo.cluster.notes.declared import RUNNING_CHECK
+from neo.cluster.notes.layout import Content
 from neo.cluster.placement import Placement
 from neo.master.serving.checks.passes import Pass
 from neo.protocol.checksum import checksum
@@ -192,9 +194,10 @@ def test_the_operator_checks_during_a_pass() -> None:
 
 @pytest.mark.parametrize('numbers', [(), (1,) * 10, (0, 5, 0, 0, 9, 0, 0, 0, 0, 0, 0)])
 def test_a_note_that_makes_no_sense_is_ignored(numbers: tuple[int, ...]) -> None:
-    assert Pass.of(numbers, 4) is None
+    noted = RUNNING_CHECK.decode(Content(numbers))
+    assert Pass.of(noted[0] if noted else None, 4) is None
     known = Pass(1, 9, 0, False, RecordPosition(3, 0), 4, 5, {0, 61}, {62}, {199})
-    assert Pass.of(known.numbers(200), 200) == known
+    assert Pass.of(known.record(200), 200) == known
 
 
 # -- packs ----------------------------------------------------------------------------------------

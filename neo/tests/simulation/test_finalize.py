@@ -5,10 +5,10 @@ from typing import Any
 
 import pytest
 
+from neo.cluster.notes.declared import FOLLOWED_PROMOTION
 from neo.cluster.table.cluster_version import is_finalized
 from neo.cluster.ids import standby_key
 from neo.cluster.table.sites import SiteRole
-from neo.master.serving.sites.drill import FOLLOWED
 from neo.master.serving.settings.finalize import RECONNECTING
 from neo.protocol.packets import Finalize, WriteTable
 from neo.protocol.versions import VERSIONS
@@ -175,7 +175,7 @@ def test_after_a_manual_failover_the_former_upstream_goes_first(sites: TwoSites)
     assert 'run `neoctl finalize` there first' in str(sites.b.ask(FINALIZE)[1])
     for host in sites.b.hosts:          # NEO 2.2 has not noted that the other site follows
         host.kill()
-    sites.b.sim.primary().notes.put(FOLLOWED)
+    sites.b.sim.primary().notes.put(FOLLOWED_PROMOTION)
     assert 'run `neoctl finalize` there first' in str(sites.b.ask(FINALIZE)[1])
     for host in sites.b.hosts:
         host.start()

@@ -1,7 +1,7 @@
 """What a slow primary makes sure of before it hands over (docs/design/slow-machines.md)."""
 import pytest
 
-from neo.master.serving.reachability.slow_primary import NOTE
+from neo.cluster.notes.declared import SLOW_PRIMARIES
 
 from .sick_sites import Site
 
@@ -10,7 +10,7 @@ def test_no_handover_begins_until_a_storage_has_the_note() -> None:
     site = Site().start(is_loaded=False)
     sim, notes = site.sim, site.sim.primary().notes
     site.sickness.stutter('M1', .5)
-    assert sim.run_for(60, lambda: notes.get(NOTE))
+    assert sim.run_for(60, lambda: notes.read(SLOW_PRIMARIES))
     for name in sim.storage_names:
         sim.freeze(name)
     sim.run_for(2)

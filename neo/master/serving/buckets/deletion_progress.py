@@ -1,21 +1,13 @@
 """Notices that deletion in a bucket makes no progress, without knowing why
 (docs/design/buckets.md)."""
-from typing import NamedTuple
-
 from ....cluster.formatting import duration
+from ....cluster.notes.declared import DELETION_PROGRESS, DeletionWait
 from ....protocol.types import BlobSettings, Swept
 from ...notes import Notes
 from .deletion_status import Prefix
 
-NOTE = 'deletion progress'
 SHORTEST_STALL = 60             # seconds: a store's clock is too coarse for short grace periods
 OVERDUE = 2 * 86400             # seconds in which a round that is due must end
-
-
-class Wait(NamedTuple):
-    """The time without progress, and the number of `pinned` objects in the last round."""
-    milliseconds: int = 0
-    pinned: int = 0
 
 
 class Progress:
@@ -25,12 +17,12 @@ class Progress:
         self._notes, self._began = notes, now
         self._ended: dict[bytes, float] = {}    # the last round in each prefix
 
-    def _waits(self) -> dict[str, Wait]:
-        return {id: Wait(*numbers) for (id,), numbers in self._notes.records(NOTE, 1, 2)}
+    def _waits(self) -> dict[str, DeletionWait]:
+        return {wait.bucket: wait for wait in self._notes.read(DELETION_PROGRESS)}
 
     def restart(self, now: float) -> None:
         self._began, self._ended = now, {}
-        self._notes.put(NOTE)
+        self._notes.put(DELETION_PROGRESS)
 
     def round_ended(self, bucket: bytes, result: Swept, settings: BlobSettings, now: float) -> None:
         passed = max(0, now - self._ended.get(bucket, self._began))
@@ -38,7 +30,8 @@ class Progress:
         if result.failure:
             return
         waits = self._waits()
-        before = waits.get(bucket.hex(), Wait())
+        id = bucket.hex()
+        before = waits.get(id, DeletionWait(id))
         if result.owner:
             advances = bucket != settings.current
         else:
@@ -46,16 +39,17 @@ class Progress:
             advances = bool(result.deleted or reaches_pins and not result.blocked)
         # An object needs several rounds, however long they take.
         waited = before.milliseconds + int(1000 * min(passed, settings.grace / 2))
-        waits[bucket.hex()] = Wait(0 if advances else waited, result.pinned)
-        self._notes.put_records(NOTE, [((id,), tuple(wait)) for id, wait in waits.items()
-                                       if any(wait)])
+        waits[id] = DeletionWait(id, 0 if advances else waited, result.pinned)
+        self._notes.put(DELETION_PROGRESS, *[wait for wait in waits.values()
+                                             if wait.milliseconds or wait.pinned])
 
     def stall(self, bucket: bytes, prefix: Prefix, grace: int, now: float) -> str:
         """Return how deletion has stalled in this prefix, or ''."""
         overdue = now - max(prefix.due, self._began)
         if overdue > OVERDUE:
             return 'no round has ended for %s. Check the admin nodes' % duration(int(overdue))
-        waited = self._waits().get(bucket.hex(), Wait()).milliseconds // 1000
+        id = bucket.hex()
+        waited = self._waits().get(id, DeletionWait(id)).milliseconds // 1000
         if waited < max(2 * grace, SHORTEST_STALL):
             return ''
         if prefix.result and prefix.result.owner:

@@ -5,6 +5,7 @@ from ....cluster.durations import period_words
 from ....cluster.formatting import duration, rows_text
 from ....cluster.monitoring.problems import DISCARDS
 from ....cluster.nodes.node import Node
+from ....cluster.notes.declared import LAST_CHECK, RUNNING_CHECK
 from ....cluster.table.policies import CHECK_EVERY, POLICIES
 from ....protocol.types import MAX_ID, ClusterState, Figure, PolicyStatus, RecordPosition
 from ...members import Members
@@ -20,7 +21,6 @@ from .progress_text import ago, percent
 from .sweep import AGAIN, ATTEMPTS, Sweep
 
 TIMER = 'continuous check'
-RUNNING_NOTE, LAST_NOTE = 'check', 'checked'
 PLANNED = .8                    # of the period, over which a pass is spread; the rest is slack
 BURST = 64                      # pages that are read before the pass sleeps
 SAVE = 60.0                     # seconds between notes while the pass does not sleep
@@ -38,8 +38,8 @@ class ContinuousCheck:
         self._findings, self._checking, self._burst = findings, checking, BURST * page
         self._partitions = tables.in_force.partitions
         self._period = POLICIES[CHECK_EVERY].active(tables.in_force.policies)
-        self.last = Pass.of(notes.get(LAST_NOTE), self._partitions)
-        self.running = Pass.of(notes.get(RUNNING_NOTE), self._partitions)
+        self.last = Pass.of(notes.first(LAST_CHECK), self._partitions)
+        self.running = Pass.of(notes.first(RUNNING_CHECK), self._partitions)
         # Clocks differ between masters.
         for check_pass in filter(None, (self.last, self.running)):
             check_pass.began = min(check_pass.began, int(node.now))
@@ -214,15 +214,17 @@ class ContinuousCheck:
         self.last, self.running, self._sweep = running, None, None
         self._node.log('check-every: the pass is complete after %s: %s',
                        duration(max(0, running.ended - running.began)), running.result)
-        self._notes.put(LAST_NOTE, *running.numbers(self._partitions))
+        self._notes.put(LAST_CHECK, running.record(self._partitions))
         self._save()
         self._checking.record_disputes()
         self._schedule()
 
     def _save(self) -> None:
         self._saved_at = self._node.now
-        self._notes.put(RUNNING_NOTE,
-                        *self.running.numbers(self._partitions) if self.running else ())
+        if self.running is None:
+            self._notes.put(RUNNING_CHECK)
+        else:
+            self._notes.put(RUNNING_CHECK, self.running.record(self._partitions))
 
     def _drop_sweep(self) -> None:
         sweep, self._sweep = self._sweep, None

@@ -1,12 +1,12 @@
 """The passes of the continuous check, as they are kept in the primary's notes."""
-from collections.abc import Collection, Sequence
+from collections.abc import Collection
 from dataclasses import dataclass, field
 
 from ....cluster.formatting import rows_text
+from ....cluster.notes.declared import CheckPass
 from ....protocol.types import MAX_ID, MAX_TID, RecordPosition
 
 BITS = 62                       # partitions in one number of a note
-NUMBERS = 8                     # in a note, before its sets of partitions
 
 
 @dataclass
@@ -23,27 +23,30 @@ class Pass:
     unrepaired: set[int] = field(default_factory=set)
     incomplete: set[int] = field(default_factory=set)       # a copy could not be read
 
-    def numbers(self, partitions: int) -> list[int]:
-        numbers = [self.began, self.last, self.ended, int(self.metadata), self.position.tid,
-                   self.position.place[1] + 1, self.read, self.size]
+    def record(self, partitions: int) -> CheckPass:
+        bitmaps = []
         for subset in self.repaired, self.unrepaired, self.incomplete:
-            numbers += _bitmap(subset, partitions)
-        return [min(number, MAX_ID) for number in numbers]
+            bitmaps += _bitmap(subset, partitions)
+        return CheckPass(began=self.began, last=self.last, ended=self.ended, metadata=self.metadata,
+                         tid=min(self.position.tid, MAX_ID),
+                         oid=min(self.position.place[1] + 1, MAX_ID),
+                         read=min(self.read, MAX_ID), size=min(self.size, MAX_ID),
+                         bitmaps=tuple(bitmaps))
 
     @classmethod
-    def of(cls, numbers: Sequence[int], partitions: int) -> 'Pass | None':
+    def of(cls, noted: CheckPass | None, partitions: int) -> 'Pass | None':
         """Return the pass in a note, or None if the note is missing or makes no sense."""
         width = len(_bitmap((), partitions))
-        if len(numbers) != NUMBERS + 3 * width:
+        if noted is None or len(noted.bitmaps) != 3 * width:
             return None
-        began, last, ended, metadata, tid, oid, read, size = numbers[:NUMBERS]
-        if not tid <= last + 1 <= MAX_TID or metadata and oid:
+        if not noted.tid <= noted.last + 1 <= MAX_TID or noted.metadata and noted.oid:
             return None
         sets = [{partition for partition in range(partitions)
-                 if numbers[start + partition // BITS] >> partition % BITS & 1}
-                for start in range(NUMBERS, len(numbers), width)]
-        return cls(began, last, ended, bool(metadata),
-                   RecordPosition(tid, oid - 1 if oid else None), read, size, *sets)
+                 if noted.bitmaps[start + partition // BITS] >> partition % BITS & 1}
+                for start in range(0, len(noted.bitmaps), width)]
+        position = RecordPosition(noted.tid, noted.oid - 1 if noted.oid else None)
+        return cls(noted.began, noted.last, noted.ended, noted.metadata, position, noted.read,
+                   noted.size, *sets)
 
     @property
     def result(self) -> str:

@@ -2,11 +2,10 @@
 from math import inf
 
 from ....cluster.nodes.node import Node
+from ....cluster.notes.declared import MAINTENANCE
 from ...notes import Notes
 from ...tables import Tables
 from .stopwatches import Stopwatches, note_interval
-
-NOTE = 'maintenance'
 
 
 class MaintenanceWindows:
@@ -14,7 +13,7 @@ class MaintenanceWindows:
 
     def __init__(self, node: Node, tables: Tables, notes: Notes) -> None:
         self._node, self._tables = node, tables
-        self._watches = Stopwatches(node, notes, NOTE)      # by the ptid of the announcement
+        self._watches = Stopwatches(node, notes, MAINTENANCE)
 
     def left(self) -> dict[str, float]:
         """Return the remaining seconds of each node in maintenance."""

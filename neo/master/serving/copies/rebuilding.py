@@ -18,6 +18,7 @@ from ....cluster.balancing.nearly_full import low_space
 from ....cluster.durations import period_words
 from ....cluster.formatting import rows_text
 from ....cluster.nodes.node import Node, Peer
+from ....cluster.notes.declared import ABSENCES
 from ....cluster.table.partition_table import PartitionTable
 from ....cluster.table.policies import POLICIES, REBUILD_AFTER
 from ....protocol.limits import SPACE_BACK
@@ -35,7 +36,7 @@ from .rebuild_status import BYPASSED, Absence, Outlook
 from .replacing import Replacing
 from .stopwatches import Stopwatches, note_interval
 
-REBUILD = 'rebuild'             # timer, and note
+REBUILD = 'rebuild'             # timer
 POLL = 5.0                      # seconds between reviews while copies are missing or surplus
 SOON = .01                      # seconds: a timer may come just before its time
 MARGIN = 1.25                   # partitions differ in size, and grow meanwhile
@@ -54,7 +55,7 @@ class Rebuilding:
         self._kept_cells, self._departures = kept_cells, departures
         self._maintenance, self._replacing = maintenance, replacing
         self._is_barred, self._bypass_times, self._settle = is_barred, bypass_times, settle
-        self._watches = Stopwatches(node, notes, REBUILD)       # by the number of the storage
+        self._watches = Stopwatches(node, notes, ABSENCES)
         self._outlook: tuple[float, Outlook] | None = None      # and when it was made
         self._problem = ''              # the last one that was logged
         self._term = tables.term

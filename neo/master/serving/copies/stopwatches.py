@@ -2,6 +2,8 @@
 from collections.abc import Collection
 
 from ....cluster.nodes.node import Node
+from ....cluster.notes.declared import Stopwatch
+from ....cluster.notes.layout import Declared
 from ....cluster.table.policies import LONGEST
 from ....protocol.limits import NOTE_NUMBERS
 from ...notes import Notes
@@ -15,14 +17,13 @@ def note_interval(seconds: int) -> float:
 
 
 class Stopwatches:
-    """Numbered stopwatches, saved in the note `name`.  They do not run between two terms, and a
+    """Numbered stopwatches, saved in the note `kind`.  They do not run between two terms, and a
     successor continues from the last note, so they can only be slow."""
 
-    def __init__(self, node: Node, notes: Notes, name: str) -> None:
-        self._node, self._notes, self._name = node, notes, name
-        numbers = notes.get(name)
-        self._counted = {key: float(min(seconds, LONGEST))
-                         for key, seconds in zip(numbers[::2], numbers[1::2])}
+    def __init__(self, node: Node, notes: Notes, kind: Declared[Stopwatch]) -> None:
+        self._node, self._notes, self._kind = node, notes, kind
+        self._counted = {watch.key: float(min(watch.seconds, LONGEST))
+                         for watch in notes.read(kind)}
         self._started: dict[int, float] = {}
         self._saved = node.now
 
@@ -34,7 +35,7 @@ class Stopwatches:
         """Run and pause these stopwatches, and reset all others."""
         self._counted = {key: self.read(key) for key in (*running, *paused)}
         self._started = dict.fromkeys(running, self._node.now)
-        if not self._counted.keys() >= set(self._notes.get(self._name)[::2]):
+        if not self._counted.keys() >= {watch.key for watch in self._notes.read(self._kind)}:
             self._put()                 # a successor must not continue one that was reset
 
     def save(self, interval: float) -> None:
@@ -44,6 +45,6 @@ class Stopwatches:
 
     def _put(self) -> None:
         self._saved = self._node.now
-        times = [(key, int(self.read(key))) for key in sorted(self._counted)]
-        self._notes.put(self._name, *[
-            number for pair in times if pair[1] > 0 for number in pair][:NOTE_NUMBERS])
+        watches = [Stopwatch(key, int(self.read(key))) for key in sorted(self._counted)]
+        started = [watch for watch in watches if watch.seconds > 0]
+        self._notes.put(self._kind, *started[:NOTE_NUMBERS // len(Stopwatch._fields)])

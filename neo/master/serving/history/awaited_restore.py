@@ -1,6 +1,7 @@
 """Keeps applications out of a new cluster whose site is in a backup
 (docs/design/setup.md, "A new cluster beside an earlier backup")."""
-from ....cluster.table.earlier_backup import NOTE, EarlierBackup
+from ....cluster.notes.declared import EARLIER_BACKUP, AwaitedBackup
+from ....cluster.table.earlier_backup import EarlierBackup
 from ....cluster.table.incomplete import ACCEPT, REASONS, is_partial
 from ...notes import Notes
 from ...tables import Tables
@@ -22,9 +23,9 @@ class AwaitedRestore:
 
     def backup(self) -> EarlierBackup | None:
         """Return the backup, if the cluster has never had complete data."""
-        for texts, (confirmed,) in self._notes.records(NOTE, 2, 1):
-            if self._is_new(confirmed):
-                return EarlierBackup(*texts)
+        for noted in self._notes.read(EARLIER_BACKUP):
+            if self._is_new(noted.confirmed):
+                return EarlierBackup(noted.host, noted.location)
         return None
 
     def _is_new(self, confirmed: int) -> bool:
@@ -56,7 +57,7 @@ class AwaitedRestore:
         if backup is None:
             self.end()
         else:
-            self._notes.put(NOTE, self._term, texts=tuple(backup))
+            self._notes.put(EARLIER_BACKUP, AwaitedBackup(backup.host, backup.location, self._term))
 
     def end(self) -> None:
-        self._notes.put(NOTE)
+        self._notes.put(EARLIER_BACKUP)

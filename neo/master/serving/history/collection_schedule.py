@@ -1,11 +1,11 @@
 """When garbage and blob chunks are due to be collected (docs/design/policies.md)."""
 from math import inf
 
+from ....cluster.notes.declared import COLLECTION, Collection
 from ....protocol.limits import CollectLimits
 from ....protocol.types import MAX_TID, Collected, Outcome
 from ...notes import Notes
 
-NOTE = 'collection'
 CHECKPOINTS = 100               # notes of the candidates' age within the grace period
 PATIENT_FAILURES = 3            # in a row, before chunks no longer wait for a collection
 DUTY = 4                        # a pause between two runs for chunks is this many times as long
@@ -19,13 +19,15 @@ class Schedule:
 
     def __init__(self, notes: Notes, limits: CollectLimits, now: float) -> None:
         self._notes, self._limits = notes, limits
-        numbers = notes.get(NOTE)
-        (last, self.objects, self.bytes, self.spared, self.candidates, age,
-         unfinished) = numbers if len(numbers) == 7 else (0,) * 7
-        self.last = min(float(last), now)       # when the last collection finished; 0: never
-        self._listed = now - age                # when the candidates were reported
+        noted = notes.first(COLLECTION) or Collection()
+        self.objects = noted.objects
+        self.bytes = noted.bytes
+        self.spared = noted.spared
+        self.candidates = noted.candidates
+        self.last = min(float(noted.time), now)     # when the last collection finished; 0: never
+        self._listed = now - noted.age              # when the candidates were reported
         self._noted = now
-        self.is_unfinished = bool(unfinished)   # deleted objects may have to be restored
+        self.is_unfinished = noted.is_unfinished    # deleted objects may have to be restored
         self.failures, self.failure = 0, ''
         self.is_impossible = False
         self.hindered, self.hindrance = 0, ''   # finished runs in a row that had to keep all
@@ -33,9 +35,10 @@ class Schedule:
 
     def note(self, now: float) -> None:
         self._noted = now
-        self._notes.put(NOTE, int(self.last), self.objects, self.bytes, self.spared,
-                        self.candidates, int(now - self._listed) if self.candidates else 0,
-                        int(self.is_unfinished))
+        age = int(now - self._listed) if self.candidates else 0
+        self._notes.put(COLLECTION, Collection(int(self.last), self.objects, self.bytes,
+                                               self.spared, self.candidates, age,
+                                               self.is_unfinished))
 
     @property
     def ripe(self) -> float:

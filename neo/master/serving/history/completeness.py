@@ -3,6 +3,7 @@
 Whatever treats the cluster as the truth asks `Completeness.reason`, and never the flags from which
 that is derived."""
 from ....cluster.nodes.node import refused
+from ....cluster.notes.declared import FIRST_COPY, INCOMPLETE_PROMOTION, Flag, Goal
 from ....cluster.table.incomplete import ACCEPT, incomplete_in, incomplete_text, is_partial
 from ....cluster.table.partition_table import PartitionTable
 from ....cluster.table.sites import SiteRole, role_of
@@ -11,13 +12,6 @@ from ...import_progress import Imports
 from ...notes import Notes
 from ...tables import Tables
 from ..commit.tids import Transactions
-
-# A note.  A standby is complete once it shows the highest of these tids:
-#   (tid,)              the upstream was complete at that transaction
-#   (MAX_TID,)          the upstream is incomplete
-#   (tid, MAX_TID)      the upstream had that transaction, and has not reported its state since
-GOAL = 'first copy'
-PROMOTED = 'incomplete promotion'       # a note: this, and no restore, has set `table.restoring`
 
 
 class Completeness:
@@ -43,10 +37,11 @@ class Completeness:
         table = self._tables.in_force
         last = self._transactions.last_told
         if table.restoring or self._tables.newest.restoring:
-            return Incomplete.PROMOTED if self._notes.get(PROMOTED) else Incomplete.RESTORE
+            is_promoted = self._notes.read(INCOMPLETE_PROMOTION)
+            return Incomplete.PROMOTED if is_promoted else Incomplete.RESTORE
         if table.follows:
-            goal = self._notes.get(GOAL)
-            if goal == (MAX_TID,):
+            goal = self._goal()
+            if goal == [MAX_TID]:
                 return Incomplete.UPSTREAM
             if self.is_below_goal(self.last_shown) and (last or goal[0]):
                 return Incomplete.FIRST_COPY
@@ -57,20 +52,27 @@ class Completeness:
         return Incomplete.NO
 
     # -- a standby --------------------------------------------------------------------------------
+    def _goal(self) -> list[int]:
+        """Return the tids that the declaration of FIRST_COPY explains."""
+        return [goal.tid for goal in self._notes.read(FIRST_COPY)]
+
+    def _set_goal(self, *tids: int) -> None:
+        self._notes.put(FIRST_COPY, *map(Goal, tids))
+
     def is_below_goal(self, copied: int) -> bool:
-        return copied < max(self._notes.get(GOAL), default=0)
+        return copied < max(self._goal(), default=0)
 
     def follow(self, kept: int, upstream_last: int) -> None:
         """Record that replication starts or continues with the transactions up to `kept`."""
         table = self._tables.in_force
         if not kept or self.reason and not table.follows:
-            self._notes.put(GOAL, upstream_last, MAX_TID)
+            self._set_goal(upstream_last, MAX_TID)
         elif role_of(table) in (SiteRole.ACTIVE, SiteRole.FENCED):
-            self._notes.put(GOAL)
+            self._set_goal()
 
     def follow_restore(self, upstream_last: int) -> None:
         """Record that the upstream has begun to restore on top of the transactions that it kept."""
-        self._notes.put(GOAL, upstream_last, MAX_TID)
+        self._set_goal(upstream_last, MAX_TID)
 
     def learn_upstream(self, report: SiteReport) -> None:
         """Adopt the upstream's state.  The report may be of any age: a restore or a migration marks
@@ -80,23 +82,23 @@ class Completeness:
             return
         if not report.history == table.upstream.history == self._tables.newest.upstream.history:
             return                      # the report describes other data than this standby has
-        goal = max(self._notes.get(GOAL), default=0)
+        goal = max(self._goal(), default=0)
         if is_partial(incomplete_in(report)):
-            self._notes.put(GOAL, MAX_TID)
+            self._set_goal(MAX_TID)
         elif not report.last_tid:
             if not self._transactions.last_told:
-                self._notes.put(GOAL, 0, MAX_TID)
+                self._set_goal(0, MAX_TID)
         elif self.last_shown < min(goal, report.last_tid):
-            self._notes.put(GOAL, min(goal, report.last_tid))
+            self._set_goal(min(goal, report.last_tid))
         else:
-            self._notes.put(GOAL)
+            self._set_goal()
 
     # -- commands ---------------------------------------------------------------------------------
     def promoted(self, table: PartitionTable) -> PartitionTable:
         """Return the table of a drill or a takeover, marked if the data is incomplete."""
         if table.restoring or not self.reason:
             return table
-        self._notes.put(PROMOTED, 1)
+        self._notes.put(INCOMPLETE_PROMOTION, Flag())
         return table.amended(restoring=True)
 
     def check_resumption(self) -> None:
@@ -105,5 +107,5 @@ class Completeness:
             raise refused('%s: complete it first. %s', incomplete_text(self.reason), ACCEPT)
 
     def begin_restore(self) -> None:
-        self._notes.put(PROMOTED)
-        self._notes.put(GOAL)
+        self._notes.put(INCOMPLETE_PROMOTION)
+        self._set_goal()

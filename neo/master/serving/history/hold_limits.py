@@ -4,6 +4,7 @@ import logging
 from ....cluster.formatting import duration
 from ....cluster.ids import time_of, utc
 from ....cluster.nodes.node import Node
+from ....cluster.notes.declared import SLOW_CLOCK, SlowClock
 from ....cluster.table.policies import KEEP_HISTORY, POLICIES
 from ....protocol.limits import HoldLimits
 from ...notes import Notes
@@ -14,7 +15,6 @@ from .lagging_copies import LaggingCopies
 from .registry import Registry
 
 NOTICE = 3600.0                 # seconds between a warning and its limit, at least
-SLOW_CLOCK = 'slow clock'       # note: the last tid before, and when a right clock took over
 
 
 class LimitedHolds:
@@ -34,15 +34,17 @@ class LimitedHolds:
     # -- the cluster's own holds ----------------------------------------------------------------
     def _of_clock(self, kept: int) -> list[Hold]:
         """The tids from a primary whose clock was behind look older than they are."""
-        tid, ended = (*self._notes.get(SLOW_CLOCK), 0, 0)[:2]
+        noted = self._notes.first(SLOW_CLOCK)
+        tid, ended = noted or SlowClock(0, 0)
         now, holder = self._holds.now(), 'the tids from a master whose clock was behind'
-        is_noted = bool(self._notes.get(SLOW_CLOCK)) and (not ended or now < ended + kept)
+        is_noted = noted is not None and (not ended or now < ended + kept)
         if self._clock.is_behind:
             tid = tid if is_noted else self._first_tid
-            self._notes.put(SLOW_CLOCK, tid, 0)
+            self._notes.put(SLOW_CLOCK, SlowClock(tid, ended=0))
             return [Hold(holder, tid)] if kept else []
         if is_noted and not ended:
-            self._notes.put(SLOW_CLOCK, tid, ended := int(now))
+            ended = int(now)
+            self._notes.put(SLOW_CLOCK, SlowClock(tid, ended))
         return [Hold(holder, tid, ended + kept)] if is_noted else []
 
     # -- limits ---------------------------------------------------------------------------------

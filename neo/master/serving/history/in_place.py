@@ -5,6 +5,7 @@ from ....cluster.formatting import printable
 from ....cluster.ids import tid_text
 from ....cluster.nodes.node import Peer, handles, refused
 from ....cluster.nodes.roles import may_send_commands
+from ....cluster.notes.declared import CHECKPOINT
 from ....cluster.table.partition_table import PartitionTable
 from ....cluster.table.timeline_ids import Event
 from ....protocol.limits import FREE_SPACE_RESERVE
@@ -14,7 +15,6 @@ from ...announcements import ordered
 from ...handlers import answer_when_durable
 from ...members import Members
 from ..parts import MasterWithServing
-from ..settings.facts import CHECKPOINT
 from ..sites.drill import Drills
 from .staging import check_clients
 

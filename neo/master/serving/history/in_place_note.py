@@ -1,12 +1,10 @@
 """What the cluster remembers of an in-place restore (docs/design/restores.md, "In place")."""
+from ....cluster.notes.declared import IN_PLACE, InPlacePlan
 from ....cluster.table.timelines import since
 from ....protocol.types import BackupPoint, ClientKind, RestorePlan
-from ...notes import Notes, Record
+from ...notes import Notes
 from ...tables import Tables
 
-# Records of a timeline and two locations; two branches and tids, `newest`, `reported`, and whether
-# that timeline has begun with incomplete data.
-NOTE = 'in place'
 NO_POINT = BackupPoint('', 0, 0)
 KEPT_OUT = ClientKind.APPLICATION, ClientKind.BACKUP
 UNFINISHED = ('a restore has not finished. If `neoctl restore --in-place` is no longer running,'
@@ -23,10 +21,11 @@ class InPlaceNote:
         record = self._record()
         if record is None:
             return None
-        (_, location, undo_location), numbers = record
-        branch, tid, undo_branch, undo_tid, newest, reported, _ = numbers
-        undo = BackupPoint(undo_location, undo_branch, undo_tid) if undo_tid else None
-        return RestorePlan(BackupPoint(location, branch, tid), undo, newest, reported)
+        point = BackupPoint(record.location, record.branch, record.tid)
+        undo = None
+        if record.undo_tid:
+            undo = BackupPoint(record.undo_location, record.undo_branch, record.undo_tid)
+        return RestorePlan(point, undo, record.newest, record.reported)
 
     def is_unfinished(self) -> bool:
         record = self._record()
@@ -34,43 +33,40 @@ class InPlaceNote:
 
     def put(self, plan: RestorePlan) -> None:
         assert self._tables.history is not None
-        self._notes.put_records(NOTE, [_record_of(self._tables.history, plan, False)])
+        self._notes.put(IN_PLACE, _record_of(self._tables.history, plan, False))
 
     def put_next(self, timeline: bytes, plan: RestorePlan, copies: bool) -> None:
         """Add the plan of the next timeline.  The present one stays, in case that never begins."""
         present = self._record()
         kept = [present] if present else []
-        self._notes.put_records(NOTE, [_record_of(timeline, plan, copies), *kept])
+        self._notes.put(IN_PLACE, _record_of(timeline, plan, copies), *kept)
 
     def remove(self) -> None:
-        self._notes.put(NOTE)
+        self._notes.put(IN_PLACE)
 
-    def _record(self) -> Record | None:
-        for record in self._notes.records(NOTE, 3, 7):
+    def _record(self) -> InPlacePlan | None:
+        for record in self._notes.read(IN_PLACE):
             if self._is_current(record) or self._is_unfinished(record):
                 return record
         return None
 
-    def _is_current(self, record: Record) -> bool:
+    def _is_current(self, record: InPlacePlan) -> bool:
         assert self._tables.history is not None
-        (timeline, *_), _ = record
-        return timeline == self._tables.history.hex()
+        return record.timeline == self._tables.history.hex()
 
-    def _is_unfinished(self, record: Record) -> bool:
+    def _is_unfinished(self, record: InPlacePlan) -> bool:
         """A forced start or a truncation leaves the data partial, unless that removes all of it."""
-        (timeline, *_), (*_, copies) = record
         table = self._tables.in_force
-        if not (copies and table.restoring):
+        if not (record.copies and table.restoring):
             return False
         for cut in table.cuts:
-            if cut.history.hex() == timeline:
+            if cut.history.hex() == record.timeline:
                 return all(later.kept or later.tid for later in since(table.cuts, cut.history))
         return False
 
 
-def _record_of(timeline: bytes, plan: RestorePlan, copies: bool) -> Record:
+def _record_of(timeline: bytes, plan: RestorePlan, copies: bool) -> InPlacePlan:
     point = plan.point
     undo = plan.undo or NO_POINT
-    return ((timeline.hex(), point.location, undo.location),
-            (point.branch, point.tid, undo.branch, undo.tid, plan.newest, plan.reported,
-             int(copies)))
+    return InPlacePlan(timeline.hex(), point.location, point.branch, point.tid, undo.location,
+                       undo.branch, undo.tid, plan.newest, plan.reported, copies)

@@ -12,6 +12,7 @@ from typing import Protocol
 
 from ....cluster.ids import tid_text
 from ....cluster.nodes.node import Node, Peer, Refused
+from ....cluster.notes.declared import SCHEDULED_PACK, ScheduledPack
 from ....cluster.table.collecting import WORKER
 from ....cluster.table.facts import packed_so_far
 from ....cluster.table.partition_table import PartitionTable
@@ -36,7 +37,6 @@ FENCED = 'the pack has stopped: another one took over while it was disconnected.
 CLAIM = 10.0                    # seconds in which a waiting command is repeated
 STANDBY_POLL = .2
 PACK = 'pack'                   # timer
-SCHEDULED = 'scheduled pack'    # note: its tid and `collected`, which only its second table has
 
 
 class Pruner(Protocol):
@@ -87,12 +87,12 @@ class Packing:
     def _noted_collection(self) -> int:
         """Return `collected` of the pack that a previous primary has scheduled, or 0."""
         table = self._tables.in_force
-        packed, collected = (*self._notes.get(SCHEDULED), 0, 0)[:2]
+        packed, collected = self._notes.first(SCHEDULED_PACK) or ScheduledPack(0, 0)
         is_shown = table.whole is None or collected <= table.whole
         is_awaited = self._due and packed == table.packed
         if is_awaited and is_shown and collected <= self._transactions.last_told:
             return collected
-        self._notes.put(SCHEDULED)
+        self._notes.put(SCHEDULED_PACK)
         return 0
 
     # -- the command ----------------------------------------------------------------------------
@@ -172,7 +172,7 @@ class Packing:
         table = table.to_be_packed(pack.tid)
         if self._collected > table.last_pack.collected:
             self.collected_upstream = self._collected
-            self._notes.put(SCHEDULED, table.packed, self._collected)
+            self._notes.put(SCHEDULED_PACK, ScheduledPack(table.packed, self._collected))
         return table
 
     def adopt(self, table: PartitionTable, packed: int, collected: int) -> PartitionTable:

@@ -10,6 +10,9 @@ from typing import NamedTuple
 from ....cluster.formatting import printable
 from ....cluster.ids import LAST_BACKUP, standby_key
 from ....cluster.nodes.node import refused
+from ....cluster.notes.declared import (DIRECTORIES, HOLDER_DETAILS, ONE_OFF_DIRECTORIES,
+                                        RELEASED_BACKUP, STANDBYS, Holder, HolderDetails,
+                                        ReleasedBackup)
 from ....cluster.table.blob_settings import SCHEME, pin_of
 from ....cluster.table.cluster_version import CURRENT, PREVIOUS
 from ....protocol.limits import MAX_NAME, MAX_STANDBYS, HoldLimits
@@ -19,12 +22,10 @@ from ...notes import Notes
 from ...tables import Tables
 
 STANDBY, BACKUP = HoldKind.STANDBY, HoldKind.BACKUP
-# Notes of key, tid and time, with the `kind` and `is_one_off` of their entries.  NEO 2.2 keeps the
-# last two, which therefore override the first.  It drops their texts, which name the releases.
-LISTS = [('one-off directories', BACKUP, True), ('directories', BACKUP, False),
-         ('standbys', STANDBY, False)]
-DETAILS = 'registry'            # note: the other fields
-RELEASED = 'released backup'    # note: the tid and time of a last backup that holds nothing
+# Notes, with the `kind` and `is_one_off` of their entries.  NEO 2.2 keeps the last two, which
+# therefore override the first.
+LISTS = [(ONE_OFF_DIRECTORIES, BACKUP, True), (DIRECTORIES, BACKUP, False),
+         (STANDBYS, STANDBY, False)]
 NOTE_EVERY = 60.0               # seconds; an older note holds more
 ONE_WORD = re.compile(r'\w[\w.:/@=+-]{0,79}', re.ASCII)
 
@@ -109,7 +110,8 @@ class Registry:
 
     def _last_backup(self) -> Backup | None:
         last = self._backups.last
-        return last if last and (last.tid, int(last.time)) != self._notes.get(RELEASED) else None
+        released = self._notes.first(RELEASED_BACKUP)
+        return last if last and (last.tid, int(last.time)) != released else None
 
     def _keys_of_last_backup(self) -> list[int]:
         """In an idle cluster, all backups have the same tid.  Notes have whole seconds."""
@@ -199,7 +201,7 @@ class Registry:
             return
         last = self._last_backup()
         if last and is_last_backup:
-            self._notes.put(RELEASED, last.tid, int(last.time))
+            self._notes.put(RELEASED_BACKUP, ReleasedBackup(last.tid, int(last.time)))
         # Checks are reported by path, which another host may use too.
         if entry.path not in [other.path for other in self.of_kind(BACKUP)]:
             self._backups.checked(entry.path, passed=True)
@@ -210,7 +212,7 @@ class Registry:
         """Carry out `neoctl release`, and return what it has released.  Raises Refused."""
         last = self._last_backup()
         if holder == 'backup' and last:
-            self._notes.put(RELEASED, last.tid, int(last.time))
+            self._notes.put(RELEASED_BACKUP, ReleasedBackup(last.tid, int(last.time)))
             for entry in self.of_kind(BACKUP):
                 if entry.tid == last.tid:
                     self.remove(BACKUP, entry.key)
@@ -226,12 +228,12 @@ class Registry:
     def _note(self) -> None:
         self._noted = dict(self._entries)
         for note, kind, is_one_off in LISTS:
-            self._notes.put_records(note, [
-                ((entry.release,), (entry.key, entry.tid, int(entry.time)))
+            self._notes.put(note, *[
+                Holder(entry.key, entry.tid, int(entry.time), entry.release)
                 for entry in self.of_kind(kind) if entry.is_one_off == is_one_off])
-        self._notes.put_records(DETAILS, [
-            ((entry.name, entry.pin),
-             (int(entry.kind), entry.key, entry.copied, int(entry.contact)))
+        self._notes.put(HOLDER_DETAILS, *[
+            HolderDetails(entry.kind, entry.key, entry.copied, int(entry.contact), entry.name,
+                          entry.pin)
             for entry in self._entries.values()])
 
 
@@ -239,14 +241,11 @@ def _read(notes: Notes, now: float) -> dict[tuple[int, int], Dependent]:
     """Return the entries by kind and key.  After a downgrade, their details may be outdated."""
     entries: dict[tuple[int, int], Dependent] = {}
     for note, kind, is_one_off in LISTS:
-        numbers = notes.get(note)[:3 * MAX_STANDBYS]
-        releases = {key: release for (release,), (key, _, _) in notes.records(note, 1, 3)}
-        for key, tid, noted in zip(numbers[::3], numbers[1::3], numbers[2::3]):
+        for key, tid, noted, release in notes.read(note)[:MAX_STANDBYS]:
             time = min(noted, now)
-            entries[kind, key] = Dependent(kind, key, tid, time, tid, time,
-                                           release=releases.get(key, PREVIOUS),
+            entries[kind, key] = Dependent(kind, key, tid, time, tid, time, release=release,
                                            is_one_off=is_one_off)
-    for (name, pin), (code, key, copied, contact) in notes.records(DETAILS, 2, 4):
+    for code, key, copied, contact, name, pin in notes.read(HOLDER_DETAILS):
         if entry := entries.get((code, key)):
             if entry.time <= contact:
                 entry = entry._replace(copied=max(entry.tid, copied), contact=min(contact, now))

@@ -1,11 +1,11 @@
 """Which backup the cluster was restored from (docs/design/backups.md, "Forks")."""
 import re
 
+from ....cluster.notes.declared import RESTORED_FROM, RestoreSource
 from ....protocol.types import RestoredFrom
 from ...notes import Notes
 from ...tables import Tables
 
-NOTE = 'restored from'          # the timeline and the cluster id, then the numbers of the record
 CLUSTER_ID = re.compile('[0-9a-f]{32}')
 
 
@@ -23,14 +23,15 @@ class RestoreRecord:
         return self._tables.history.hex()
 
     def read(self) -> RestoredFrom | None:
-        for (timeline, cluster_id), numbers in self._notes.records(NOTE, 2, 3):
-            if timeline == self._timeline and CLUSTER_ID.fullmatch(cluster_id):
-                return RestoredFrom(bytes.fromhex(cluster_id), *numbers)
+        for noted in self._notes.read(RESTORED_FROM):
+            if noted.timeline == self._timeline and CLUSTER_ID.fullmatch(noted.cluster_id):
+                return RestoredFrom(bytes.fromhex(noted.cluster_id), noted.branch, noted.began,
+                                    noted.point)
         return None
 
     def put(self, source: RestoredFrom) -> None:
-        self._notes.put(NOTE, source.branch, source.began, source.point,
-                        texts=(self._timeline, source.cluster_id.hex()))
+        self._notes.put(RESTORED_FROM, RestoreSource(self._timeline, source.cluster_id.hex(),
+                                                     source.branch, source.began, source.point))
 
     def remove(self) -> None:
-        self._notes.put(NOTE)
+        self._notes.put(RESTORED_FROM)

@@ -1,10 +1,9 @@
 """The mark of a staging copy (docs/design/backups.md, "Refreshing a staging cluster")."""
+from ....cluster.notes.declared import STAGING, Refresh
 from ....cluster.table.timelines import REFRESHED
 from ....protocol.types import MAX_TIME, Staging
 from ...notes import Notes
 from ...tables import Tables
-
-NOTE = 'staging'                # records of a timeline, a source and a time
 
 
 class StagingMark:
@@ -20,7 +19,7 @@ class StagingMark:
 
     def read(self) -> Staging | None:
         table = self._tables.in_force
-        for (timeline, source), (time,) in self._notes.records(NOTE, 2, 1):
+        for timeline, source, time in self._notes.read(STAGING):
             if timeline == self._timeline and table.upstream is None:
                 return Staging(source, float(min(time, MAX_TIME)), table.restoring)
         return None
@@ -35,9 +34,8 @@ class StagingMark:
 
     def put(self, timeline: bytes, source: str, now: float) -> None:
         """Mark the next timeline.  The present one keeps its mark, in case that never begins."""
-        kept = [(texts, numbers) for texts, numbers in self._notes.records(NOTE, 2, 1)
-                if texts[0] == self._timeline]
-        self._notes.put_records(NOTE, [*kept, ((timeline.hex(), source), (int(now),))])
+        kept = [mark for mark in self._notes.read(STAGING) if mark.timeline == self._timeline]
+        self._notes.put(STAGING, *kept, Refresh(timeline.hex(), source, int(now)))
 
     def remove(self) -> None:
-        self._notes.put(NOTE)
+        self._notes.put(STAGING)

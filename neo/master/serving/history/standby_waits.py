@@ -4,6 +4,7 @@ from collections.abc import Callable
 
 from ....cluster.ids import standby_key
 from ....cluster.nodes.node import Node, Peer
+from ....cluster.notes.declared import WAITING_PACK, WaitingPack
 from ....protocol.packets import HoldHistory
 from ....protocol.types import HoldKind
 from ...notes import Notes
@@ -12,7 +13,6 @@ from .holds import Holds
 
 STALLED = 15.0                  # seconds without progress; an idle follower reports more often
 STANDBY_WAIT = 600.0            # seconds for which a client's pack waits for advancing standbys
-WAITING = 'waiting pack'        # note: its tid, and when it was ordered
 
 
 class StandbyWaits:
@@ -22,7 +22,7 @@ class StandbyWaits:
         self._node, self._tables, self._holds, self._notes = node, tables, holds, notes
         self._in_drill = in_drill
         # If a pack was waiting for a standby, that one first has to find the new primary.
-        self._reconnects_until = node.now + STALLED if notes.get(WAITING) else 0.0
+        self._reconnects_until = node.now + STALLED if notes.read(WAITING_PACK) else 0.0
         self._followers: dict[int, Peer] = {}       # by the key of their standby
 
     def reported(self, peer: Peer, packet: HoldHistory) -> None:
@@ -41,13 +41,13 @@ class StandbyWaits:
     def pack_ordered(self, tid: int) -> None:
         if self.is_copying(tid):
             self._node.log('the pack waits for a standby to copy that history')
-            self._notes.put(WAITING, tid, int(self._holds.now()))
+            self._notes.put(WAITING_PACK, WaitingPack(tid, int(self._holds.now())))
 
     def pack_started(self) -> None:
-        self._notes.put(WAITING)
+        self._notes.put(WAITING_PACK)
 
     def delays_pack(self, tid: int) -> bool:
-        waiting, since = (*self._notes.get(WAITING), 0, 0)[:2]
+        waiting, since = self._notes.first(WAITING_PACK) or WaitingPack(0, 0)
         if waiting != tid or abs(self._holds.now() - since) > STANDBY_WAIT:     # clocks may differ
             return False
         if self._node.now < self._reconnects_until:

@@ -11,6 +11,7 @@ from typing import Any, NamedTuple
 
 from ....cluster.ids import tid_text
 from ....cluster.nodes.node import Node, Peer, Refused, refused
+from ....cluster.notes.declared import CLEAN_CUTS, CleanCut
 from ....cluster.table.partition_table import PartitionTable, read_only_text
 from ....cluster.table.timeline_ids import Event
 from ....cluster.table.timelines import PACKED, binding
@@ -23,8 +24,7 @@ from ...tables import Tables
 from ..commit.tids import Clock, Transactions
 from .packing import Packing
 
-CLEAN_CUTS = 'clean cuts'       # note: the timelines that they began
-REMEMBERED = 32                 # of those
+REMEMBERED = 32                 # clean cuts
 
 
 class Order(NamedTuple):
@@ -99,13 +99,13 @@ class Truncation:
                                           policies=table.policies._replace(placeholders=False))
         if cut.packed and table.last_pack.collected <= last:
             clean = [*self.clean_cuts(), history][-REMEMBERED:]
-            self._notes.put(CLEAN_CUTS, texts=tuple([timeline.hex() for timeline in clean]))
+            self._notes.put(CLEAN_CUTS, *[CleanCut(timeline.hex()) for timeline in clean])
         self._tables.write(following)
         return cut
 
     def clean_cuts(self) -> tuple[bytes, ...]:
         """Return the timelines whose cut is known to have kept all completed collections."""
-        noted = self._notes.texts(CLEAN_CUTS)
+        noted = [cut.timeline for cut in self._notes.read(CLEAN_CUTS)]
         return tuple([cut.history for cut in self._tables.newest.cuts
                       if cut.history.hex() in noted])
 

@@ -7,12 +7,12 @@ from collections.abc import Collection
 from dataclasses import dataclass
 
 from ....cluster.nodes.node import Node
+from ....cluster.notes.declared import BYPASS_TIMES, BypassTime
 from ....cluster.table.policies import LONGEST
 from ...notes import Notes
 from ...storages import Storages
 from ...tables import Tables
 
-NOTE = 'bypass times'           # records of a storage id, and the fields of Times
 HEALTHY_DAY = 86400.0
 # Seconds between two notes, which is what a failover loses at most.
 WHILE_ASIDE = 5.0
@@ -34,8 +34,8 @@ class BypassTimes:
         self._tables = tables
         self._storages = storages
         self._notes = notes
-        self._times = {id: Times(min(aside, LONGEST), healthy, bool(is_aside))
-                       for (id,), (aside, healthy, is_aside) in notes.records(NOTE, 1, 3)}
+        self._times = {id: Times(min(aside, LONGEST), healthy, is_aside)
+                       for id, aside, healthy, is_aside in notes.read(BYPASS_TIMES)}
         self._counted_at = node.now
         self._saved_at = node.now
 
@@ -79,6 +79,6 @@ class BypassTimes:
 
     def _save(self) -> None:
         self._saved_at = self._node.now
-        self._notes.put_records(NOTE, [
-            ((id,), (round(times.aside), int(times.healthy), int(times.is_aside)))
+        self._notes.put(BYPASS_TIMES, *[
+            BypassTime(id, round(times.aside), int(times.healthy), times.is_aside)
             for id, times in self._times.items()])

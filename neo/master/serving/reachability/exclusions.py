@@ -4,12 +4,11 @@ from dataclasses import dataclass
 from typing import Any
 
 from ....cluster.nodes.node import Node, Peer
+from ....cluster.notes.declared import BYPASSED, Bypassed
 from ....protocol import limits
 from ...members import Members
 from ...notes import Notes
 from ...storages import Storages
-
-NOTE = 'bypassed storages'      # records of an id, and the seconds for which it must be well
 
 
 @dataclass
@@ -33,7 +32,7 @@ class Exclusions:
 
     def inherit(self, readers: Collection[str]) -> None:
         """Continue the bypasses of the previous primary, except of these readable storages."""
-        for (id,), (quiet,) in self._notes.records(NOTE, 1, 1):
+        for id, quiet in self._notes.read(BYPASSED):
             if self._storages.belongs(id) and id not in readers:
                 self._add(id, min(quiet, limits.REACHABLE_FOR_MAX), is_bypass=True)
 
@@ -95,5 +94,5 @@ class Exclusions:
                 exclusion.held = False
 
     def save(self) -> None:
-        self._notes.put_records(NOTE, [((id,), (int(self._all[id].quiet),))
-                                       for id in self.bypassed()])
+        self._notes.put(BYPASSED, *[Bypassed(id, int(self._all[id].quiet))
+                                    for id in self.bypassed()])

@@ -4,6 +4,7 @@ import logging
 from collections.abc import Collection, Mapping
 
 from ....cluster.nodes.node import Node, Peer
+from ....cluster.notes.declared import SLOW_PRIMARIES, Handover
 from ...leading.hand_over import HandOver
 from ...members import Members
 from ...notes import Notes
@@ -11,8 +12,7 @@ from .delay_probes import DelayProbes
 from .delays import HEALTHY, SLOW, Cause, Delays
 from .slow_storages import TURNED_OFF, bypasses_slow
 
-NOTE = 'slow primaries'         # records of a master id, and when it last began to hand over
-DISQUALIFIED = 86400.0          # seconds in which such a master is not chosen as a successor
+DISQUALIFIED = 86400.0          # seconds after a handover in which that master is not chosen again
 PAUSE = 600.0                   # seconds before its successor may hand over in turn
 RETRY = 60.0                    # seconds before it repeats a handover that has failed
 STRANDED_FOR = 5.0              # seconds without applications, after which it hands back
@@ -122,15 +122,14 @@ class SlowPrimary:
     def _handovers(self) -> dict[str, float]:
         """Return the seconds since each master last began to hand over, if that still counts.
         Another master's clock may be ahead."""
-        ages = {id: abs(self._node.now - time)
-                for (id,), (time,) in self._notes.records(NOTE, 1, 1)}
+        ages = {id: abs(self._node.now - time) for id, time in self._notes.read(SLOW_PRIMARIES)}
         return {id: age for id, age in ages.items() if age < DISQUALIFIED}
 
     def _note(self) -> None:
         node, recent = self._node, self._handovers()
-        records = [(texts, numbers) for texts, numbers in self._notes.records(NOTE, 1, 1)
-                   if texts[0] in recent and texts[0] != node.id]
-        self._notes.put_records(NOTE, [*records, ((node.id,), (int(node.now),))])
+        others = [handover for handover in self._notes.read(SLOW_PRIMARIES)
+                  if handover.master in recent and handover.master != node.id]
+        self._notes.put(SLOW_PRIMARIES, *others, Handover(node.id, int(node.now)))
         self._noted = node.now
 
     def _why_not_now(self) -> str:

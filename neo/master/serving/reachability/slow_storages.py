@@ -4,6 +4,7 @@ from collections.abc import Collection, Mapping
 
 from ....cluster.nodes.node import Node, Peer
 from ....cluster.nodes.quorum import agree, majority
+from ....cluster.notes.declared import NO_BYPASS, USUAL_DELAYS, Flag, UsualDelay
 from ....cluster.table.partition_table import PartitionTable
 from ....protocol.limits import PEER_TIMEOUT
 from ....protocol.packets import MeasureDelay
@@ -15,8 +16,6 @@ from .delay_probes import DelayProbes
 from .delays import HEALTHY, UNUSUAL
 from .planned_stops import PlannedStops
 
-POLICY = 'bypass-slow'          # note: a number if it is off
-USUAL = 'usual delays'          # note: records of a storage id and microseconds
 DRIFT = 2                       # factor by which a usual delay changes before it is noted again
 
 TURNED_OFF = 'bypass-slow is false'
@@ -31,14 +30,14 @@ IN_DOUBT = 'other nodes are late too'
 
 
 def bypasses_slow(notes: Notes) -> bool:
-    return not notes.get(POLICY)
+    return not notes.read(NO_BYPASS)
 
 
 def set_bypasses_slow(notes: Notes, is_on: bool) -> None:
     if is_on:
-        notes.put(POLICY)
+        notes.put(NO_BYPASS)
     else:
-        notes.put(POLICY, 1)
+        notes.put(NO_BYPASS, Flag())
 
 
 class SlowStorages:
@@ -51,7 +50,7 @@ class SlowStorages:
         self._stops = stops
         # A storage may already be slow when this master meets it.
         self._noted = {id: microseconds / 1e6
-                       for (id,), (microseconds,) in notes.records(USUAL, 1, 1)
+                       for id, microseconds in notes.read(USUAL_DELAYS)
                        if storages.belongs(id) and microseconds < PEER_TIMEOUT * 1e6}
         for id, seconds in self._noted.items():
             probes.of(id).usual = seconds
@@ -62,7 +61,7 @@ class SlowStorages:
         if any(id not in self._noted or _has_drifted(self._noted[id], seconds)
                for id, seconds in usual.items()):
             self._noted = usual
-            self._notes.put_records(USUAL, [((id,), (int(seconds * 1e6),))
+            self._notes.put(USUAL_DELAYS, *[UsualDelay(id, int(seconds * 1e6))
                                             for id, seconds in usual.items()])
 
     def is_allowed(self) -> bool:

@@ -5,24 +5,24 @@ gives only that one its own defaults.
 """
 from collections.abc import Iterable
 
+from ....cluster.notes.declared import CHOSEN_POLICIES, ChosenPolicy
 from ....cluster.table.policies import CHOSEN, COLLECT_EVERY, KEEP_HISTORY
 from ....protocol.types import Figure, PolicyStatus
 from ...notes import Notes
 
-NOTE = 'chosen policies'
 OFF_BY_DEFAULT = KEEP_HISTORY, COLLECT_EVERY
 
 
 def remember(notes: Notes, name: str) -> None:
     if name in OFF_BY_DEFAULT:
-        notes.put(NOTE, texts=tuple(sorted({*notes.texts(NOTE), name})))
+        notes.put(CHOSEN_POLICIES, *sorted({*notes.read(CHOSEN_POLICIES), ChosenPolicy(name)}))
 
 
 def marked(notes: Notes, statuses: Iterable[PolicyStatus | None]) -> tuple[PolicyStatus, ...]:
     """Return the statuses, with the figure CHOSEN for each policy that was once turned off."""
     by_name = {status.name: status for status in statuses if status}
     for name in OFF_BY_DEFAULT:
-        if name in notes.texts(NOTE):
+        if ChosenPolicy(name) in notes.read(CHOSEN_POLICIES):
             status = by_name.get(name) or PolicyStatus(name, '', '', ())
             by_name[name] = status._replace(figures=(*status.figures, Figure(CHOSEN, None, 1)))
     return tuple(by_name.values())

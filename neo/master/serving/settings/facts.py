@@ -2,6 +2,7 @@
 from ....cluster.ids import highest_oid, tid_text
 from ....cluster.nodes.node import Peer, Refused, handles, refused
 from ....cluster.nodes.roles import READER, may_send_commands
+from ....cluster.notes.declared import CHECKPOINT, Checkpoint
 from ....cluster.table.blob_settings import suspend_deletion
 from ....cluster.table.partition_table import read_only_text
 from ....cluster.table.policies import are_valid, for_restore, settings_text
@@ -11,8 +12,6 @@ from ....protocol.types import ClientKind, ClusterState, ErrorCode, NodeKind
 from ...announcements import ordered
 from ...handlers import answer_when_durable
 from ..parts import MasterWithServing
-
-CHECKPOINT = 'restore'          # a note
 
 
 @handles(NextOid, sender=NodeKind.CLIENT, phase=ClusterState.RUNNING)
@@ -111,9 +110,10 @@ def note_restore(master: MasterWithServing, peer: Peer, packet: NoteRestore,
                  request_id: int) -> None:
     restoring = master.tables.newest.restoring
     if restoring and packet.numbers:
-        master.notes.put(CHECKPOINT, *packet.numbers)
-    master.answer(peer, request_id, NoteRestore.Answer(
-        master.notes.get(CHECKPOINT) if restoring else ()))
+        master.notes.put(CHECKPOINT, Checkpoint(packet.numbers))
+    noted = master.notes.first(CHECKPOINT)
+    numbers = noted.numbers if noted and restoring else ()
+    master.answer(peer, request_id, NoteRestore.Answer(numbers))
 
 
 @handles(RecordRestore, sender=NodeKind.CLIENT, phase=ClusterState.RUNNING)

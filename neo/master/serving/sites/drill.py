@@ -1,6 +1,8 @@
 """A drill: a standby accepts writes without fencing its upstream (docs/design/standby.md)."""
 from ....cluster.ids import standby_key
 from ....cluster.nodes.node import Node, Peer, Refused, refused
+from ....cluster.notes.declared import (DRILL_OF_STANDBY, FOLLOWED_PROMOTION, DrillingStandby,
+                                        Promotion)
 from ....cluster.table.sites import SiteRole, role_of
 from ....cluster.table.timelines import since
 from ....protocol.packets import Drill
@@ -9,9 +11,7 @@ from ...announcements import ordered
 from ...notes import Notes
 from ...tables import Tables
 from ..history.holds import Holds
-from .standby import FOLLOWED, Standby
-
-ELSEWHERE = 'drill of standby'      # note: the standby's key and name
+from .standby import Standby
 
 
 class Drills:
@@ -25,8 +25,9 @@ class Drills:
     def is_running(self) -> bool:
         """A promotion that the other site has followed is a manual failover, not a drill."""
         table = self._tables.in_force
-        return (role_of(table) is SiteRole.TRIAL
-                and self._notes.get(FOLLOWED) != (standby_key(table.upstream.ended),))
+        if role_of(table) is not SiteRole.TRIAL:
+            return False
+        return self._notes.first(FOLLOWED_PROMOTION) != Promotion(standby_key(table.upstream.ended))
 
     def learn(self, report: SiteReport) -> None:
         """Remember what this report of the other site says about drills."""
@@ -37,16 +38,17 @@ class Drills:
             promotion = table.upstream.ended
             timelines = [promotion, *[cut.history for cut in since(table.cuts, promotion)]]
             if report.upstream and report.upstream.history in timelines:    # else it is outdated
-                self._notes.put(FOLLOWED, standby_key(promotion))
+                self._notes.put(FOLLOWED_PROMOTION, Promotion(standby_key(promotion)))
         serves_us = is_upstream and (table.follows or self.is_running)
         if is_copy and role is SiteRole.TRIAL and not serves_us:
-            self._notes.put(ELSEWHERE, key, texts=(report.cluster,))
-        elif is_copy or self._notes.get(ELSEWHERE) == (key,) or self._replaces_noted(report):
-            self._notes.put(ELSEWHERE)
+            self._notes.put(DRILL_OF_STANDBY, DrillingStandby(key, report.cluster))
+        elif is_copy or self._is_noted(key, report.cluster):
+            self._notes.put(DRILL_OF_STANDBY)
 
-    def _replaces_noted(self, report: SiteReport) -> bool:
+    def _is_noted(self, key: int, cluster: str) -> bool:
         """A site that was restored into a new cluster has the same name, and another id."""
-        return self._notes.texts(ELSEWHERE) == (report.cluster,)
+        noted = self._notes.first(DRILL_OF_STANDBY)
+        return noted is not None and (noted.key == key or noted.cluster == cluster)
 
     def problem(self, other: SiteReport | None) -> str:
         """Return the warning about a drill on either site, or ''."""
@@ -54,11 +56,11 @@ class Drills:
             return ('this cluster is in a drill: it accepts writes, and does not replicate cluster'
                     ' %s. To end the drill, run `neoctl drill --end`. If that cluster is lost or'
                     ' retired, run `neoctl takeover`' % self._tables.in_force.upstream.cluster)
-        noted = self._notes.records(ELSEWHERE, 1, 1)
+        noted = self._notes.first(DRILL_OF_STANDBY)
         is_retired = other is None and not self._holds.has_standbys()
         if not noted or is_retired:
             return ''
-        (name,), _ = noted[0]
+        name = noted.cluster
         return ('cluster %s %s, and does not replicate this one: run `neoctl drill --end` there' % (
             name, 'is in a drill' if other else 'was in a drill when it was last reached'))
 

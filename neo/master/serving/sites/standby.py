@@ -6,6 +6,7 @@ from typing import Any
 from ....cluster.ids import tid_text, time_of
 from ....cluster.nodes.node import Node, Peer, Refused, refused
 from ....cluster.nodes.roles import may_send_commands
+from ....cluster.notes.declared import FOLLOWED_PROMOTION
 from ....cluster.table.incomplete import REASONS
 from ....cluster.table.partition_table import read_only_text
 from ....cluster.table.sites import RESCUER, is_paused, without_fence
@@ -26,7 +27,6 @@ from ..settings.pending_commands import PendingCommands
 from .hidden import Hidden
 
 START = 'start following'       # timer
-FOLLOWED = 'followed promotion'     # note: the key of a promotion that the other site has followed
 FRESH = 2.0                     # seconds for which it is believed that nothing is missing
 UNKNOWN = Lag(None, None, False, '')
 MARKED = '. Its data stays marked as incomplete, because %s'
@@ -204,7 +204,7 @@ class Standby:
         Begin this site `epoch`, if one is given.  `operator` is a peer, request id and answer."""
         node, table, last = self._node, self._tables.newest, self.last_shown
         self._holds.promoted(table.upstream, last, is_drill=epoch is None)
-        self._notes.put(FOLLOWED)       # promotions within one minute have the same key
+        self._notes.put(FOLLOWED_PROMOTION)     # promotions within one minute have the same key
         event = Event.SWITCHOVER if operator is None else Event.PROMOTION
         history = self._truncation.new_timeline(event)
         table = table.with_upstream(table.upstream._replace(whole=last, ended=history))

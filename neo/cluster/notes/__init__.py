@@ -1,0 +1,1 @@
+"""The notes that a primary leaves with the storages for its successors."""
