@@ -8,13 +8,13 @@ from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass
 from typing import NamedTuple, Self
 
+from ..cli.console import Console
 from ..cli.progress import UNKNOWN_BLOBS, Blobs
 from ..cluster.table.facts import Facts
 from ..history.errors import MigrationError
 from ..history.records import Past
 from ..protocol.types import Incomplete
 from .blob_sizes import BlobSizes
-from .console import Console
 from .latest import Latest
 from .plan import Plan
 

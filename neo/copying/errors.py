@@ -56,14 +56,3 @@ def reading(name: str) -> Iterator[None]:
         raise
     except Exception as error:
         raise MigrationError('%s cannot be read: %s' % (name, reason(error)))
-
-
-@contextmanager
-def writing(name: str) -> Iterator[None]:
-    """Blame an OSError without a path on this target: a full disk does not say which one it is."""
-    try:
-        yield
-    except OSError as error:
-        if error.filename is not None:
-            raise
-        raise MigrationError('%s: %s' % (name, error.strerror or error))

@@ -7,14 +7,14 @@ from contextlib import ExitStack, closing, contextmanager
 from functools import partial
 from tempfile import TemporaryDirectory
 
+from ..cli.console import Console
 from ..cluster.table.blob_settings import copy_notice
 from ..cluster.table.incomplete import ACCEPT
 from ..cluster.table.policies import KEEP_HISTORY, POLICIES
-from ..history.errors import Interrupted, MigrationError
+from ..history.errors import Interrupted, MigrationError, writing
 from ..protocol.types import Incomplete
-from .console import Console
 from .endpoints import Destination, Source, Target
-from .errors import WAY_IN, Differ, SourcePacked, reading, writing
+from .errors import WAY_IN, Differ, SourcePacked, reading
 from .kinds import transfer_between
 from .plan import Verification
 from .report import Preview, Report

@@ -4,6 +4,7 @@ from collections.abc import Callable
 from contextlib import ExitStack
 
 from ..backup.saving.restored_from import with_record
+from ..cli.console import Console
 from ..client.internals import Internals
 from ..client.Storage import Storage
 from .backup.into_cluster import ClusterRestore
@@ -13,7 +14,6 @@ from .cluster.restored import RestoredCluster
 from .cluster.source import ClusterSource
 from .cluster.state import DirectClusterSource
 from .cluster.target import ClusterTarget
-from .console import Console
 from .endpoints import Source, Target
 from .plan import Plan, Verification
 from .transfers.base import Transfer

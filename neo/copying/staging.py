@@ -5,6 +5,7 @@ from collections.abc import Iterable
 from tempfile import TemporaryDirectory
 
 from ..cli.confirmation import UNCHANGED, Declined
+from ..cli.console import Console
 from ..cli.identity import outline
 from ..client.exception import RequestRefused
 from ..cluster.addresses import parse_list
@@ -16,7 +17,6 @@ from ..history.records import Past
 from ..protocol.limits import MAX_NAME, MiB
 from ..protocol.packets import BeginRefresh
 from .cluster.target import ClusterTarget
-from .console import Console
 from .endpoints import Source, Target
 from .errors import Differ, reading
 from .latest import Latest

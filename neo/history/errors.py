@@ -1,5 +1,7 @@
 """How a backup or a copy fails: with one line, which shows no password."""
 import re
+from collections.abc import Iterator
+from contextlib import contextmanager
 
 from ..cluster.formatting import printable
 
@@ -26,3 +28,14 @@ def reason(error: BaseException) -> str:
 def without_passwords(text: str) -> str:
     """Remove the passwords from the URIs in a text."""
     return _PASSWORD.sub(r'\1@', text)
+
+
+@contextmanager
+def writing(name: str) -> Iterator[None]:
+    """Blame an OSError without a path on this target: a full disk does not say which one it is."""
+    try:
+        yield
+    except OSError as error:
+        if error.filename is not None:
+            raise
+        raise MigrationError('%s: %s' % (name, error.strerror or error))

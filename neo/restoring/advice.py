@@ -9,9 +9,9 @@ from ..backup.store.directory import Directory
 from ..backup.store.errors import BackupError
 from ..backup.store.sides import head_of
 from ..backup.verifying import report
+from ..cli.console import Console
 from ..cluster.ids import tid_text
 from ..copying.backup.intact_points import latest_intact
-from ..copying.console import Console
 from ..protocol.types import MAX_TID
 from .backups import Backups
 from .catalog import ClusterBackup, Point, title

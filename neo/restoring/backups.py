@@ -2,18 +2,19 @@
 from collections.abc import Callable, Iterable
 from contextlib import ExitStack, closing
 
+from ..backup.access import Access
 from ..backup.retention.merging import read_merged
 from ..backup.source.source import State
 from ..backup.store.directory import Directory
 from ..backup.store.errors import BackupError
-from ..backup.verifying import losses, report
+from ..backup.verifying import report
 from ..backup.verifying.referenced import ReferencedBlobs
+from ..cli.console import Console
 from ..client.exception import NEOStorageError
-from ..copying.console import Console
 from ..history.errors import reason
 from ..protocol.types import Bucket
 from .catalog import Catalog, ClusterBackup
-from .places import Access, earlier_than, numbered_before
+from .places import earlier_than, numbered_before
 
 UNREADABLE = BackupError, NEOStorageError, OSError
 
@@ -24,12 +25,6 @@ def described(location: str, directory: Directory) -> ClusterBackup:
     return ClusterBackup(location, directory, branches, directory.timelines.read(),
                          directory.idle_periods.stated(branches), directory.has_lost_decision,
                          directory.decisions.latest)
-
-
-def warnings(directory: Directory) -> list[str]:
-    """Return what everybody who reads this backup should know."""
-    found = [*losses.warnings(directory), report.divergence(directory), report.doubt(directory)]
-    return list(filter(None, found))
 
 
 class Backups:
@@ -59,7 +54,7 @@ class Backups:
         if location not in self._in_use:
             self._in_use.add(location)
             read_merged(directory)
-            for warning in warnings(directory):
+            for warning in report.warnings(directory):
                 self._console.notify(warning)
         return directory
 

@@ -4,6 +4,7 @@ from dataclasses import replace
 
 from ..backup.store.errors import BackupError, Damaged
 from ..backup.verifying import report
+from ..cli.console import Console
 from ..cluster.formatting import count, printable
 from ..cluster.ids import tid_text
 from ..cluster.table.policies import PLACEHOLDERS
@@ -11,7 +12,6 @@ from ..copying.backup.blob_search import BlobSearch
 from ..copying.backup.bucket_search import BucketSearch
 from ..copying.backup.facts import facts_at
 from ..copying.backup.source import BackupSource
-from ..copying.console import Console
 from ..copying.endpoints import Destination
 from ..copying.job import Job
 from ..copying.plan import Plan as Options

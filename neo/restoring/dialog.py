@@ -10,6 +10,7 @@ from transaction.interfaces import TransientError
 from ZODB.POSException import POSError
 
 from ..backup.source.connector import Connector
+from ..cli.console import Console, Stop
 from ..cli.identity import portrait
 from ..cli.job_pipe import NeedsOperator, ask
 from ..cli.progress import Progress
@@ -18,7 +19,6 @@ from ..cluster.ids import tid_text
 from ..commands.base.connection import connection_by_file, settings_by_file
 from ..configuration.client_options import complete_client, connection_settings, credentials
 from ..configuration.conf_syntax import UsageError
-from ..copying.console import Console, Stop
 from ..copying.plan import Plan as CopyOptions
 from ..history.errors import Interrupted, MigrationError, reason
 from .advice import offer_text

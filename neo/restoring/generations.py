@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from contextlib import closing, contextmanager, suppress
 from typing import NamedTuple
 
+from ..backup.access import bucket_at
 from ..backup.medium.bucket import BucketMedium
 from ..backup.store.directory import Directory
 from ..backup.store.file_format import Extent, Name
@@ -17,9 +18,7 @@ from ..client.blobs.bucket.content import Part
 from ..client.blobs.bucket.prefix import BucketClient
 from ..client.exception import BucketRefused, BucketUnavailable
 from ..cluster.ids import tid_text
-from ..cluster.table.blob_settings import parse_url
 from ..configuration.conf_syntax import UsageError
-from ..protocol.types import Bucket
 
 NAME = re.compile(r'([1-9][0-9]*)-([0-9a-f]{8})')
 PROBE_SIZE = 4096               # bytes; Garage cannot copy a much smaller object as a part
@@ -45,11 +44,6 @@ class Generation(NamedTuple):
         """Raise BackupError if the generation has another key.  This writes nothing."""
         with closing(BucketMedium(bucket_at(self.url))) as medium:
             Directory(medium, key_for(medium, key_file)).inspect()
-
-
-def bucket_at(url: str, endpoint: str = '') -> Bucket:
-    """Without an endpoint, that of the AWS profile counts."""
-    return Bucket(bytes(8), *parse_url(url), endpoint)
 
 
 class Generations:

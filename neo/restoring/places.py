@@ -2,24 +2,22 @@
 clusters")."""
 import os
 import re
-from collections.abc import Iterator
-from contextlib import closing, contextmanager, suppress
+from contextlib import closing, suppress
 from itertools import chain, count, takewhile
 from pathlib import Path
-from typing import NamedTuple
 
+from ..backup.access import Access as Access
+from ..backup.access import bucket_at
+from ..backup.access import medium_at as medium_at
 from ..backup.medium.bucket import BucketMedium
-from ..backup.medium.interface import Medium
 from ..backup.medium.local import LocalMedium
-from ..backup.store.directory import Directory
 from ..backup.store.errors import BackupError
 from ..backup.store.file_format import Name
-from ..backup.store.keys import key_for
 from ..client.exception import BucketRefused
 from ..cluster.ids import time_of
 from ..cluster.table.blob_settings import SCHEME
 from .generations import NAME as GENERATION
-from .generations import Generations, bucket_at, earlier_generations
+from .generations import Generations, earlier_generations
 
 # These are inside the site's backup, and end with the beginning of a cluster id.
 EARLIER = 'earlier-%s'          # the backup of a lost cluster
@@ -28,24 +26,6 @@ REPLACED = 'replaced-%s'        # what a new cluster had before it was restored
 WRITER = 'writer'               # a directory: which neoserver writes the backup
 OWN_NAME = re.compile('(earlier|moving|replaced)-[0-9a-f]{8}(\\.[0-9]+)?|lock|lost\\+found|'
                       + WRITER)
-
-
-class Access(NamedTuple):
-    """How to open the backups of one site."""
-    key_file: str | None = None
-    endpoint: str = ''          # of a bucket, unless the AWS configuration has it
-
-    @contextmanager
-    def opened(self, location: str) -> Iterator[Directory]:
-        """Yield the backup in a directory or at a URL.  It is neither locked nor read yet."""
-        with closing(medium_at(location, self.endpoint)) as medium:
-            yield Directory(medium, key_for(medium, self.key_file) if self.key_file else None)
-
-
-def medium_at(location: str, endpoint: str = '') -> Medium:
-    if location.startswith(SCHEME):
-        return BucketMedium(bucket_at(location, endpoint))
-    return LocalMedium(location)
 
 
 def latest_cluster(site: str, key_file: str | None) -> str | None:

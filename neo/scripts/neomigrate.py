@@ -12,6 +12,7 @@ from zc.lockfile import LockError
 from ZODB.POSException import POSError
 
 from ..cli.confirmation import Declined, guard
+from ..cli.console import Console, Stop
 from ..cli.effects import declare
 from ..cli.progress import Progress
 from ..client.Storage import Storage
@@ -25,7 +26,6 @@ from ..configuration.option_sources import CREDENTIALS, Setting
 from ..configuration.option_values import boolean, path
 from ..configuration.options import Parser, UsageError
 from ..copying.cluster.target import ClusterTarget
-from ..copying.console import Console, Stop
 from ..copying.endpoints import Destination, Source, Target
 from ..copying.filestorage.source import FileSource
 from ..copying.filestorage.target import FileTarget

@@ -165,34 +165,22 @@ class Processes:
         assert self._settings.backup is not None
         return self._settings.backup
 
-    def _neobackup(self, log: Log, location: str, arguments: list[str]) -> int:
-        from . import neobackup
-
-        class Logged(neobackup.Command):
-            def notify(self, text: str, level: int = logging.WARNING) -> None:
-                log(level, text)
-
-        words = [location, '-f', str(self._volume.path / control.CONF), *arguments]
-        if self._backup.key_file:
-            words += ['--encryption-key', self._backup.key_file]
-        job, options = neobackup.parse(words)
-        return Logged(options).run(job)
-
     def _back_up(self, channel: Channel, log: Log) -> int:
         from ..server.backup_job import BackupJob
-        return BackupJob(self._backup, self._volume, channel, partial(self._neobackup, log),
-                         log).run()
+        return BackupJob(self._backup, self._volume, channel, log).run()
 
     def _check(self, channel: Channel, log: Log) -> int:
         from ..history.errors import reason
-        from ..server.own_cluster import OwnCluster
         from ..server.backup_place import FAILURES, BackupPlace
+        from ..server.own_cluster import OwnCluster
+        from ..server.own_requests import check_request, logging_console
         directory = self._settings.directory
+        cluster = OwnCluster(directory)
         log.name = 'backup check'
         try:
             with closing(BackupPlace(self._backup.place, self._backup.key_file, directory)) as site:
-                location = site.location_for(OwnCluster(directory).id())
-            return self._neobackup(log, location, ['--check'])
+                location = site.location_for(cluster.id())
+            return check_request(self._backup, location, cluster.conf).run(logging_console(log))
         except FAILURES as error:
             log(logging.ERROR, reason(error))
             return 1

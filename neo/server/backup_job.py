@@ -18,12 +18,12 @@ from . import admission
 from .backup_place import FAILURES, BackupPlace
 from .memory import release_free_memory
 from .own_cluster import OwnCluster
+from .own_requests import follow_request, logging_console
 from .settings import Backup
 from .volume import Volume, chown_advice
 from .writer import BEAT, NEXT_BEAT, SKEW, Record, Standing, Superseded, silence_left
 
 POLL = .1                       # seconds
-INTERVAL = 2                    # seconds between two files: their fsyncs delay the database's
 STEADY = 5.0                    # seconds of following after which an earlier problem has ended
 # The room that a backup leaves to the database on a shared disk: a share of it, within limits.
 RESERVE_SHARE = .05
@@ -31,9 +31,6 @@ LEAST_RESERVE, MOST_RESERVE = 256 * MiB, 2048 * MiB
 RESUME = 1.25                   # times that reserve
 PAUSED = ('it is paused, because only %s is free on the disk that it shares with the database.'
           ' Enlarge that disk, or move the backup to another one')
-
-# Runs neobackup on a location, with more options.  Raises FAILURES.
-Neobackup = Callable[[str, list[str]], int]
 
 
 class Stopped(BaseException):
@@ -47,13 +44,12 @@ def reserve_of(size: int) -> int:
 
 class BackupJob:
 
-    def __init__(self, backup: Backup, volume: Volume, channel: Channel, neobackup: Neobackup,
+    def __init__(self, backup: Backup, volume: Volume, channel: Channel,
                  log: Callable[[int, str], None]) -> None:
         self._settings = backup
         self._volume = volume
         self._cluster = OwnCluster(str(volume.path))
         self._channel = channel
-        self._neobackup = neobackup
         self._log = log
         self._orders = {'may_follow': False, 'is_serving': False}
         self._record: Record | None = None      # the last one that this job has written
@@ -147,10 +143,8 @@ class BackupJob:
             location = self._own_location(site)
             self._log(INFO, 'backing up into %s, and keeping %s' % (location, self._settings.keep))
             threading.Thread(target=self._watch_following, daemon=True).start()
-            arguments = ['--follow', '--keep', self._settings.keep]
-            if not site.is_bucket:
-                arguments += ['--interval', str(INTERVAL)]
-            self._neobackup(location, arguments)
+            request = follow_request(self._settings, location, self._cluster.conf)
+            request.run(logging_console(self._log))
         finally:
             signal.signal(signal.SIGTERM, signal.SIG_IGN)
             self._has_ended.set()

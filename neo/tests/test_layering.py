@@ -161,6 +161,18 @@ def test_it_would_be_noticed(tmp_path):
     assert not list(faults(path, 'neo.simulation.good'))
 
 
+def test_no_product_code_runs_neobackup_by_a_command_line():
+    """It builds a request.  Only two programs have such a command line of their own."""
+    programs = {'neo.scripts.neobackup', 'neo.scripts.setup.backup_job'}
+    parsers = ['neo.scripts.backup_options.parse', 'neo.scripts.backup_options.parser']
+    found = ['%s:%d imports %s' % (module, line, name)
+             for path, module in modules() if not within(module, ['neo.tests'])
+             for line, name in imports(path, module)
+             if within(name, ['neo.scripts.neobackup'])
+             or module not in programs and name in ('neo.scripts.backup_options', *parsers)]
+    assert not found, '\n'.join(found)
+
+
 def reached_from(*roots):
     """Return the names that these modules import, directly or through other modules of NEO."""
     paths = {module: path for path, module in modules()}

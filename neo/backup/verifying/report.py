@@ -16,6 +16,7 @@ from ..store.file_format import Name
 from ..store.idle_periods import IdlePeriod
 from .checking import contents_size
 from .losses import NAMED
+from .losses import warnings as warnings_of_losses
 
 QUOTED = 200                    # characters of a transaction's user or description
 
@@ -199,3 +200,9 @@ def other_remedy(directory: Directory) -> str:
         return 'make a backup with --full'
     return 'remove the files of full backup %s once you no longer need it: branch %d is intact' % (
         ' and '.join(map(str, sorted(harmed))), current.number)
+
+
+def warnings(directory: Directory) -> list[str]:
+    """Return what everybody who reads this backup should know."""
+    found = [*warnings_of_losses(directory), divergence(directory), doubt(directory)]
+    return list(filter(None, found))

@@ -11,6 +11,7 @@ from ...backup.store.directory import Directory
 from ...backup.store.entries import STORED, STORED_BLOB, Entry, selected, transactions
 from ...backup.store.errors import BackupError, Damaged, DamagedContent
 from ...backup.store.file_format import LOST_BLOB, LOST_METADATA, Loss
+from ...cli.console import Console
 from ...cli.progress import UNKNOWN_BLOBS, Blobs
 from ...client.blobs.imports import ForeignBlob
 from ...cluster.formatting import count
@@ -20,7 +21,6 @@ from ...history.errors import MigrationError
 from ...history.records import PACKED, Past, Revision
 from ...protocol.types import Encoding
 from ..cluster.restored import RestoredCluster
-from ..console import Console
 from ..endpoints import Cursor, Destination, Gap, Identity, Source, Target, Wanted
 from ..filestorage.target import RestoredFile
 from ..plan import Plan

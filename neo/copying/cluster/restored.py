@@ -7,13 +7,13 @@ from ZODB.POSException import POSKeyError
 
 from ...backup.source.source import BackupClient, State
 from ...backup.store.entries import transactions
+from ...cli.console import Console
 from ...client.exception import NoBlobFile, RequestRefused
 from ...cluster.table.facts import Facts, beyond
 from ...cluster.table.policies import for_restore
 from ...history.records import Past
 from ...protocol.packets import NoteRestore, PlanRestore
 from ...protocol.types import HoldKind, Policies
-from ..console import Console
 from ..zodb.uris import OpenStorage
 from .target import ClusterTarget
 

@@ -3,6 +3,7 @@ that is known to be incomplete never counts as backed up."""
 import time
 from collections.abc import Callable, Iterator
 
+from ...cli.console import Console
 from ...cluster.formatting import count
 from ...cluster.table.facts import Facts
 from ...cluster.table.incomplete import incomplete_text, is_partial
@@ -13,7 +14,6 @@ from ...jobs.blob_upkeep.references import has_blobs
 from ...protocol.packets import CountWriters
 from ...protocol.types import HoldKind, Pack
 from ..blob_sizes import BlobSizes
-from ..console import Console
 from ..endpoints import Destination, Gap, Identity, Reader
 from ..limits import Limits
 from ..plan import Plan

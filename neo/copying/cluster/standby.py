@@ -6,6 +6,7 @@ from contextlib import closing
 
 from ...backup.source.source import BackupClient
 from ...backup.store.errors import BackupError
+from ...cli.console import Console
 from ...client.blobs.bucket.prefix import BucketClient
 from ...cluster.durations import period_words
 from ...cluster.ids import time_of
@@ -16,7 +17,6 @@ from ...protocol.limits import SITE_FRESH, SITE_POLL
 from ...protocol.packets import DescribeSite, FinishSeeding
 from ...protocol.types import NO_POLICIES, BlobSettings, Incomplete, Upstream
 from ..backup.source import BackupSource
-from ..console import Console
 from .restored import RestoredCluster
 
 

@@ -7,13 +7,13 @@ from itertools import chain
 from transaction.interfaces import TransientError
 
 from ...backup.verifying.report import suspensions
+from ...cli.console import Console
 from ...cluster.table.facts import Facts
 from ...cluster.table.incomplete import is_partial
 from ...cluster.table.policies import POLICIES
 from ...history.facts import ClusterFacts
 from ...history.records import Past
 from ...protocol.types import NO_BUCKETS, NO_POLICIES, HoldKind, Incomplete, Policies
-from ..console import Console
 from ..endpoints import Batch, Reader
 from ..plan import Plan
 from ..zodb.target import StorageTarget

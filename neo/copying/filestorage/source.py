@@ -8,11 +8,11 @@ from itertools import starmap
 from ZODB.blob import LAYOUT_MARKER, BlobStorageMixin, FilesystemHelper
 from ZODB.utils import u64
 
+from ...cli.console import Console
 from ...cluster.formatting import count
 from ...cluster.table.facts import Facts
 from ...history.errors import MigrationError
 from ...history.records import Past, Revision
-from ..console import Console
 from ..endpoints import Gap, Identity, Reader, paired
 from ..errors import DamagedSource, OidTooHigh, not_in_order, not_indexed, reading
 from ..latest import Latest

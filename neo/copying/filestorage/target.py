@@ -7,11 +7,11 @@ from ZODB.POSException import POSKeyError
 from ZODB.utils import p64, u64
 
 from ...backup.store.entries import Assembly
+from ...cli.console import Console
 from ...client.blobs.imports import ForeignBlob
 from ...disk import make_directories
 from ...history.records import Past, past_of
 from ...history.writers import FileWriter
-from ..console import Console
 from ..endpoints import Reader
 from ..zodb.target import StorageTarget
 from ..zodb.uris import OpenStorage

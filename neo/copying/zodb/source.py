@@ -7,13 +7,13 @@ from ZODB.interfaces import IStorageTransactionInformation
 from ZODB.POSException import POSKeyError
 from ZODB.utils import p64, u64, z64
 
+from ...cli.console import Console
 from ...client.blobs.detection import blob_files_of, has_blob_class
 from ...client.importing.other_storages import records_of, transactions_of
 from ...cluster.table.facts import Facts
 from ...history.errors import MigrationError
 from ...history.file_limits import is_file
 from ...history.records import Past, Revision, extension_of
-from ..console import Console
 from ..endpoints import Gap, Identity, Reader
 from ..errors import DamagedSource, OidTooHigh, not_indexed, reading
 from ..filestorage.reader import FileReader

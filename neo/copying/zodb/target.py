@@ -6,11 +6,11 @@ from itertools import takewhile
 
 from ZODB.utils import p64, u64
 
+from ...cli.console import Console
 from ...cluster.ids import tid_text
 from ...cluster.table.facts import Facts
 from ...history.records import PACKED, Past, past_of, without_pointers
 from ...history.writers import StorageWriter
-from ..console import Console
 from ..endpoints import Batch, Reader, Target
 from ..plan import Plan
 from .source import StorageSource, reader_of

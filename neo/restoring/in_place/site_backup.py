@@ -15,8 +15,7 @@ from ...backup.store.overlap import refuse_any_blobs
 from ...client.exception import NEOStorageError
 from ...cluster.table.blob_settings import SCHEME
 from ...commands.base.connection import Connection
-from ...copying.errors import writing
-from ...history.errors import MigrationError, reason
+from ...history.errors import MigrationError, reason, writing
 from .. import places
 from ..copier import Copier
 from ..generations import Generations

@@ -11,15 +11,14 @@ import gc
 import sys
 from argparse import ArgumentParser, Namespace
 from contextlib import closing, suppress
-from functools import cached_property
+from functools import cached_property, partial
 from pathlib import Path
 from typing import NoReturn
 
 from transaction.interfaces import TransientError
 from ZODB.POSException import POSError
 
-from ...backup.medium.bucket import BucketMedium
-from ...backup.store.directory import Directory
+from ...backup.jobs.comparing import ComparisonRequest
 from ...cli.job_pipe import NEEDS_OPERATOR, RESULT, NeedsOperator
 from ...client.blobs.bucket.prefix import BucketClient
 from ...client.exception import ClusterUnavailable, NEOStorageError
@@ -41,19 +40,17 @@ from ...runtime.system.output import declare_result, program
 from ...server import restore as server_restore
 from ...setup.bundles.backup_secrets import KEY
 from ...setup.install.bucket_backup import restore_advice
-from .. import neobackup
 from ..arguments import keep_private
-from ..backup_options import add_restore_job_options
+from ..backup_options import COMPARE, add_restore_job_options, parse
+from ..backup_program import BackupProgram
 from ..neomigrate import INTERRUPTED
 
 
 class Job:
-    """`arguments` are passed on to neobackup."""
 
-    def __init__(self, options: Namespace, arguments: list[str]) -> None:
-        self._options, self._arguments = options, arguments
+    def __init__(self, options: Namespace) -> None:
+        self._options = options
         self._key = _key_beside(options.file)
-        self._common = ['-f', options.file, '--encryption-key', self._key]
 
     @cached_property
     def _generations(self) -> Generations:
@@ -75,29 +72,28 @@ class Job:
             self._check_key()
         return recovery.own.url
 
-    def back_up(self) -> int:
-        preview = ['--dry-run'] if self._options.dry_run else []
-        return neobackup.main([self._own_url(), *self._common, *self._arguments, *preview])
-
-    def check(self) -> int:
+    def run(self, arguments: list[str]) -> int:
+        """`arguments` are this program's command line, which is one of neobackup too."""
+        job, options = parse(arguments, default_key=self._key)
+        backup = BackupProgram(options)
         try:
             url = self._own_url()
         except (*NO_CLUSTER, ClusterUnavailable):
             raise                       # that says nothing about the backup
         except Exception:
-            with suppress(*NO_CLUSTER):
-                self._report_failed_check()
+            if job == COMPARE:
+                with suppress(*NO_CLUSTER):
+                    self._report_failed_check(backup)
             raise
-        return neobackup.main([url, *self._common, *self._arguments])
+        return backup.exit_status(job, partial(backup.run_job, job, url))
 
-    def _report_failed_check(self) -> None:
+    def _report_failed_check(self, backup: BackupProgram) -> None:
         """Raise the alert that the next good check ends.  The cluster knows its generation, unless
         it has never been backed up there."""
         for holder in connection_by_file(self._options.file).ask(DescribeHolds()).holders:
             if holder.name.rpartition('/')[0] == self._options.url:
-                _, options = neobackup.parse([holder.name, *self._common, '--check'])
-                with closing(BucketMedium(options.bucket)) as medium:
-                    neobackup.Command(options).report_check(Directory(medium), passed=False)
+                request = ComparisonRequest(holder.name, backup.access, backup.connect)
+                request.report_failure(backup.console)
 
     def probe(self) -> int:
         url = self._options.url
@@ -150,8 +146,8 @@ class JobParser(ArgumentParser):
         self.exit(2, RESULT + printable(message) + '\n')
 
 
-def _parse(arguments: list[str]) -> tuple[Namespace, list[str]]:
-    """Return the job's own options, and those for neobackup."""
+def _parse(arguments: list[str]) -> Namespace:
+    """Return the job's own options."""
     parser = JobParser(description=__doc__, allow_abbrev=False)
     parser.add_argument('url')
     parser.add_argument('-f', dest='file', required=True)
@@ -159,28 +155,29 @@ def _parse(arguments: list[str]) -> tuple[Namespace, list[str]]:
         parser.add_argument(flag, action='store_true')
     # The installer looks for options in the help.
     if {'--restore', '--in-place', '--help'}.isdisjoint(arguments):
-        return parser.parse_known_args(arguments)
+        options, _ = parser.parse_known_args(arguments)
+        return options
     add_restore_job_options(parser)
     options = parser.parse_args(arguments)
     if options.lost_store and not options.lost_blobs:
         parser.error('--lost-store is an option of --lost-blobs')
-    return options, []
+    return options
 
 
 @program('backup job')
 def main(arguments: list[str] | None = None) -> int:
-    options, others = _parse(sys.argv[1:] if arguments is None else arguments)
+    if arguments is None:
+        arguments = sys.argv[1:]
+    options = _parse(arguments)
     if options.dry_run:
         declare_result()
     try:
         if options.restore or options.in_place:
             return _restore(options)
-        job = Job(options, others)
+        job = Job(options)
         if options.probe:
             return job.probe()
-        if '--check' in others and not options.dry_run:
-            return job.check()
-        return job.back_up()
+        return job.run(arguments)
     except (NeedsOperator, *NO_CLUSTER, *ProtectionError, MigrationError, POSError, TransientError,
             OSError) as error:
         text = reason(error) if isinstance(error, (POSError, OSError)) else str(error)

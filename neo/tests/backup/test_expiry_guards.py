@@ -17,6 +17,7 @@ from ZODB.utils import u64
 
 from neo.backup.backup import Backup
 from neo.backup.chores import ChoreFailed
+from neo.backup.jobs.expiring import state_for_expiry
 from neo.backup.medium import leases
 from neo.backup.medium.interface import UNFINISHED
 from neo.backup.source.source import BackupClient
@@ -163,7 +164,8 @@ def test_only_the_commits_of_production_age_the_backup(site: Site, is_elsewhere:
     _, options = parse(expire)
     command = neobackup.Command(options)
     with site.open().reading() as folder:
-        assert (command.state_for_expiry(folder).last == last) == is_elsewhere
+        state = state_for_expiry(folder, command.connect, command.console)
+        assert (state.last == last) == is_elsewhere
 
 
 def test_it_waits_for_the_confirmation_of_a_full_backup(site: Site) -> None:

@@ -10,6 +10,7 @@ from typing import Any
 import pytest
 
 from neo.backup.backup import LAST_FILE
+from neo.backup.jobs.backing_up import GRACE
 from neo.backup.medium.file_locks import LOCK
 from neo.client.blobs.bucket import s3
 from neo.client.blobs.bucket.prefix import BucketClient
@@ -17,7 +18,6 @@ from neo.client.exception import BucketUnavailable
 from neo.jobs.bucket_deletion import pins
 from neo.protocol.versions import NEO_2_2
 from neo.scripts.backup_options import parse
-from neo.scripts.neobackup import GRACE
 from neo.scripts.neomigrate import INTERRUPTED
 
 from .. import former

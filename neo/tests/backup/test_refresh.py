@@ -11,11 +11,11 @@ import pytest
 from ZODB.FileStorage import FileStorage
 
 from neo.cli.confirmation import Declined
+from neo.cli.console import Console
 from neo.cli.progress import Progress
 from neo.client.exception import ClusterUnavailable
 from neo.client.tool_storages import WorkerStorage
 from neo.copying.cluster.target import ClusterTarget
-from neo.copying.console import Console
 from neo.copying.errors import Differ
 from neo.copying.filestorage.source import FileSource
 from neo.copying.plan import Plan

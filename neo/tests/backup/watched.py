@@ -4,9 +4,9 @@ from collections.abc import Callable
 from contextlib import ExitStack, closing
 
 from ...backup.source.connector import Connector
+from ...cli.console import Console, Stop
 from ...cli.progress import Progress
 from ...commands.base.connection import connection_by_file
-from ...copying.console import Console, Stop
 from ...copying.plan import Plan as Options
 from ...restoring.backups import Backups
 from ...restoring.copier import Copier

@@ -9,6 +9,7 @@ from ...backup.source.source import BackupClient
 from ...backup.store.branches import Branch
 from ...backup.store.directory import Directory
 from ...backup.verifying.referenced import ReferencedBlobs
+from ...cli.console import Console, Stop
 from ...cli.progress import Progress
 from ...copying.backup.blob_search import BlobSearch
 from ...copying.backup.bucket_search import BucketSearch
@@ -16,7 +17,6 @@ from ...copying.backup.source import BackupSource
 from ...copying.cluster.restored import RestoredCluster
 from ...copying.cluster.source import ClusterSource
 from ...copying.cluster.target import ClusterTarget
-from ...copying.console import Console, Stop
 from ...copying.endpoints import Destination, Target
 from ...copying.filestorage.source import FileSource
 from ...copying.filestorage.target import FileTarget

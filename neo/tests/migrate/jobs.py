@@ -4,7 +4,7 @@ from contextlib import closing
 from pathlib import Path
 from typing import Any
 
-from ...copying.console import Console, Stop
+from ...cli.console import Console, Stop
 from ...copying.endpoints import Destination
 from ...copying.filestorage.source import FileSource
 from ...copying.filestorage.target import FileTarget

@@ -12,8 +12,8 @@ import ZODB
 from persistent.mapping import PersistentMapping
 from ZODB.FileStorage import FileStorage
 
+from ...cli.console import Console
 from ...cli.progress import Progress
-from ...copying.console import Console
 from ...copying.endpoints import Batch, Destination, Gap
 from ...copying.errors import Differ
 from ...copying.filestorage.source import FileSource

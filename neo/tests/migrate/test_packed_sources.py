@@ -18,9 +18,9 @@ from ZODB.FileStorage import FileStorage
 from ZODB.serialize import referencesf
 from ZODB.utils import u64
 
+from ...cli.console import Console
 from ...cli.progress import Progress
 from ...client.importing.batcher import BATCH_BYTES
-from ...copying.console import Console
 from ...client.Storage import Storage
 from ...copying.errors import SourcePacked
 from ...copying.filestorage.source import FileSource

@@ -16,8 +16,8 @@ from ...restoring.places import WRITER
 from ...server.acceptance import accept
 from ...server.admission import FOREIGN, OUTDATED, OWN
 from ...server.backup_job import BackupJob, reserve_of
-from ...server.settings import Backup
 from ...server.backup_place import InUse, BackupPlace, check_may_write
+from ...server.settings import Backup
 from ...server.volume import Volume
 from ...server.writer import Standing
 from ..backup.handmade import add, summary
@@ -43,7 +43,7 @@ def start_job(tmp_path):
         def start(name, place):
             def main(channel):
                 return BackupJob(Backup(str(place), '30d', None), Volume(str(tmp_path / name)),
-                                 channel, lambda *_: 0, print).run()
+                                 channel, print).run()
             (tmp_path / name).mkdir(exist_ok=True)
             pid, channel = fork('neobackup', main)
             stack.enter_context(channel.socket)

@@ -3,7 +3,8 @@ import signal
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from ..cli.progress import Progress
+from ..cluster.formatting import printable
+from .progress import Progress
 
 
 class Stop:
@@ -24,6 +25,10 @@ class Stop:
         signal.signal(signum, signal.SIG_DFL)
 
 
+def _print(line: str) -> None:
+    print(printable(line), flush=True)
+
+
 @dataclass(frozen=True)
 class Console:
     program: str
@@ -33,3 +38,4 @@ class Console:
     inform: Callable[[str], None]               # prints a routine line
     unavailable: Callable[[Exception], None]    # returns if a failed step is to be repeated
     confirm: Callable[[str, str], None]         # takes a cluster and its loss; raises Declined
+    show: Callable[[str], None] = _print        # prints a line of the result

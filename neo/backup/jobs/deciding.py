@@ -2,16 +2,33 @@
 import errno
 from collections.abc import Iterator
 from contextlib import contextmanager
+from dataclasses import dataclass
 
-from ..backup.store.branches import Branch
-from ..backup.store.directory import Directory
-from ..backup.store.errors import BackupError
-from ..backup.store.sides import head_of
-from ..backup.verifying import report
-from ..cluster.formatting import printable
-from ..cluster.monitoring.health import NEEDS_RESTORE
-from ..copying.errors import writing
-from ..history.errors import reason
+from ...cli.console import Console
+from ...cluster.monitoring.health import NEEDS_RESTORE
+from ...history.errors import reason, writing
+from ..store.branches import Branch
+from ..store.directory import Directory
+from ..store.errors import BackupError
+from ..store.sides import head_of
+from ..verifying import report
+from .request import JobRequest
+
+
+@dataclass(frozen=True)
+class DecisionRequest(JobRequest):
+    branch: int
+    may_reject_successors: bool = False
+
+    @property
+    def changes_backup(self) -> bool:
+        return True
+
+    def run(self, console: Console) -> int:
+        with self.medium(console) as medium:
+            _decide(self.access.directory_on(medium), self.branch, self.may_reject_successors,
+                    console)
+        return 0
 
 
 def _head(directory: Directory, branch: Branch) -> Branch:
@@ -29,7 +46,8 @@ def _explaining_read_only(number: int) -> Iterator[None]:
                           ' one, use --restore with --branch %d' % (reason(error), number))
 
 
-def decide(directory: Directory, number: int, may_reject_successors: bool) -> int:
+def _decide(directory: Directory, number: int, may_reject_successors: bool,
+            console: Console) -> None:
     with writing(directory.path), _explaining_read_only(number), directory.expiring():
         branch = next((it for it in directory.branches if it.number == number), None)
         if branch is None or report.has_expired(branch):
@@ -46,9 +64,8 @@ def decide(directory: Directory, number: int, may_reject_successors: bool) -> in
                 % (head.number, number, head.number))
         lines = list(report.provenance(directory, branch))
         is_new = directory.decide(branch)
-        print(printable('branch %d is the default in %s' % (number, directory.path)))
-        print(*map(printable, lines), sep='\n')
+        for line in 'branch %d is the default in %s' % (number, directory.path), *lines:
+            console.show(line)
         if is_new:
-            print('%s. Monitoring learns of this from the next backup. %s'
-                  % (report.rejection(directory), NEEDS_RESTORE))
-    return 0
+            console.show('%s. Monitoring learns of this from the next backup. %s'
+                         % (report.rejection(directory), NEEDS_RESTORE))

@@ -1,0 +1,1 @@
+"""What can be asked of a backup: one module for each job, with its request and procedure."""
