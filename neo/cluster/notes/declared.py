@@ -229,6 +229,11 @@ class ScheduledPack(NamedTuple):
     collected: int              # only the second table of the pack has this
 
 
+class Suspension(NamedTuple):
+    timeline: str
+    time: int                   # since when packs wait for `neoctl resume`
+
+
 class CleanCut(NamedTuple):
     timeline: str               # its truncation has kept all completed collections
 
@@ -262,6 +267,9 @@ WAITING_PACK = _declare(
 SCHEDULED_PACK = _declare(
     'scheduled pack', ScheduledPack, WITH_TABLE,
     if_lost='The pack keeps the objects that the upstream has collected, until a later one.')
+SUSPENDED_PACKS = _declare(
+    'suspended packs', Suspension, LAZY,
+    if_lost='The day before the warning begins again.')
 CLEAN_CUTS = _declare(
     'clean cuts', CleanCut, WITH_TABLE,
     if_lost='Copies of the cluster assume that the truncation may have undone a collection.')

@@ -43,6 +43,7 @@ from .history.registry import Registry
 from .history.restored_from import RestoreRecord
 from .history.staging_mark import StagingMark
 from .history.standby_waits import StandbyWaits
+from .history.suspended_packs import SuspendedPacks
 from .history.truncation import Truncation
 from .reachability.bypass import Bypass
 from .reachability.bypass_times import BypassTimes
@@ -178,7 +179,9 @@ class Serving:
                                      self.packing, lagging)
         self.deletion = BlobDeletion(node, members, tables, transactions, self.clock, master.notes,
                                      master.amounts.collect)
-        self.policies: list[PolicyPart] = [self.automatic_packs, self.rebuilding,
+        suspended_packs = SuspendedPacks(node, tables, master.notes, self.completeness,
+                                         self.sites.drills, self.staging)
+        self.policies: list[PolicyPart] = [self.automatic_packs, suspended_packs, self.rebuilding,
                                            self.continuous_check, self.collecting, self.deletion]
 
         self.timers = {

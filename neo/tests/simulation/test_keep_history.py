@@ -5,11 +5,14 @@ from typing import Any
 
 import pytest
 
+from neo.client.core.primary_requests import Question
 from neo.client.core.holds import Snapshot
 from neo.cluster.ids import time_of
-from neo.cluster.monitoring import summary
+from neo.cluster.monitoring import health, summary
+from neo.cluster.notes.declared import SUSPENDED_PACKS
 from neo.protocol.limits import AMOUNTS, FILL_STUCK, HoldLimits, PackCadence
-from neo.protocol.packets import DescribeCluster, PlanHistory, ReleaseHold, SetPolicy, Truncate
+from neo.protocol.packets import (AdoptFacts, DescribeCluster, PlanHistory, ReleaseHold, SetPolicy,
+                                  Truncate)
 from neo.protocol.types import MAX_TID, HoldKind
 from neo.scripts.neoctl import parser
 from neo.simulation.simulation import Simulation
@@ -331,3 +334,24 @@ def test_a_full_storage_delays_only_the_first_pack() -> None:
     disk(site, 'S2').full = False
     assert site.run_for(60, lambda: not site.primary().tables.in_force.out_of_date)
     assert not site.judge()
+
+
+def test_the_day_of_suspended_packs_outlasts_a_restart_of_everything() -> None:
+    site = Site().begin()
+    for is_restoring in True, False:
+        site.call('attempt', Question(AdoptFacts(0, 0, 0, is_restoring)))
+    notes = site.primary().notes
+    noted = notes.first(SUSPENDED_PACKS)
+    notes.put(SUSPENDED_PACKS, noted._replace(time=noted.time - 86400 + 60))    # a minute is left
+    site.run_for(5)
+    assert not site.report()['problem']
+
+    site.kill('M1', 'S1', 'S2')
+    site.run_for(60)
+    site.restart('M1', 'S1', 'S2')
+    assert site.run_for(30, site.running)
+    site.run_for(10)
+    status, why = health.check(site.ctl.ask(DescribeCluster()))
+    assert status == health.WARNING
+    Simulated(site)(*advised(why, 'run `neoctl resume`'), '-y')
+    assert not site.report()['problem'] and site.packed(10) == site.first
