@@ -81,6 +81,7 @@ services:
     # It holds temporary files, and any transactions that are rescued after a takeover.
     volumes: ["admin:/var/lib/neo"]
     # Applications can wait for this check: `depends_on: {admin: {condition: service_healthy}}`.
+    # A job that restores must not: the check fails while applications are refused.
     healthcheck:
       test: curl --fail --silent --noproxy 127.0.0.1 http://127.0.0.1:9998/ready
       interval: 10s

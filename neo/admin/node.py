@@ -11,10 +11,11 @@ from ..cluster.nodes.node import Node, Refused, handler_table
 from ..protocol import limits
 from ..protocol.packets import (DescribeActivity, DescribeCluster, DescribeIds, DescribeVitals,
                                 Identify, ProtectionTold)
-from ..protocol.types import Address, BackupAge, ClusterState, ErrorCode, NodeKind
+from ..protocol.types import Address, BackupAge, ClusterState, ErrorCode, NodeKind, Refusal
 from . import delivered_alerts, primary as follow, serve, worker
 from .lookout import Lookout
 from .recurrences import LOST_PRIMARY, SERVES
+from .refusal import NOT_ASKED, refusal_in
 from .throughput import Activity
 
 CTL, MASTER = NodeKind.CTL, NodeKind.MASTER
@@ -30,6 +31,7 @@ class Look(Context):
     def answered(self, node, peer, answer):
         if type(answer) is DescribeIds.Answer:
             node.cluster_id, node.ids = answer.cluster_id, answer
+            node.has_current_ids = True
         elif peer is node.primary:
             if type(answer) is DescribeVitals.Answer:
                 node.activity.record_vitals(answer.nodes)
@@ -67,6 +69,7 @@ class Admin(Node):
     def _forget(self):
         self.phase, self.reason = ClusterState.RECOVERING, ''
         self.awaits_start = False
+        self.has_current_ids = False    # `ids` was answered in the present state of the cluster
         self.lookout.stop()
         self.primary = None             # Peer
         self.nodes = {}                 # node id -> NodeInfo
@@ -202,6 +205,13 @@ class Admin(Node):
         """Record for the charts whether the primary reports that the cluster serves."""
         self.activity.set_serving(self.now, self.is_served())
 
+    def state_changed(self) -> None:
+        """A restore or a refresh begins with a new term, so /ready must not rely on `ids`."""
+        self.note_state()
+        self.has_current_ids = False
+        if self.has_page and self.primary is not None and self.is_served():
+            self.ask(self.primary, DescribeIds(), Look())
+
     def why(self):
         """What the cluster waits for and since when, in words; empty if it does not."""
         if self.primary is None:
@@ -242,7 +252,13 @@ class Admin(Node):
             configured_masters=tuple([Address(*address) for address in self.seek.given]),
             used=0 if ids is None else ids.used,
             size=None if ids is None else ids.size,
+            refusal=self._refusal(ids),
             awaits_start=self.awaits_start and self.primary is not None and not self.primary.silent)
+
+    def _refusal(self, ids: DescribeIds.Answer | None) -> Refusal | None:
+        if ids is None or self.primary is None:
+            return None
+        return refusal_in(ids, self.table, self.primary.version)
 
     def _backup(self, age):
         if not self.backup_max_age:
@@ -251,6 +267,9 @@ class Admin(Node):
 
     def latest(self):
         """The same, as of the last two seconds."""
-        return self.description(self.ids if self.primary is not None else None)
+        description = self.description(self.ids if self.primary is not None else None)
+        if not self.has_current_ids:
+            description.refusal = NOT_ASKED
+        return description
 
     handlers = handler_table(discovery, follow, delivered_alerts, serve, vitals, worker)

@@ -88,7 +88,7 @@ def state_changed(admin, peer, packet, request_id):
         if admin.is_served():
             admin.begun.add(SERVES)
         admin.phase, admin.reason = told
-        admin.note_state()
+        admin.state_changed()
         admin.interrupted.add(health.SERVES)
         admin.log('%s%s', admin.phase.name, ': ' + packet.reason if packet.reason else '')
     if admin.phase == ClusterState.RECOVERING and admin.primary is not None:

@@ -49,8 +49,13 @@ def live(description: DescribeCluster.Answer, activity: Activity, query: dict[st
 
 
 def ready(description: DescribeCluster.Answer, activity: Activity, query: dict[str, str]) -> Answer:
-    _, reason = health.check(description)
-    return plain(reason if health.is_stalled(description) else None)
+    """Answer whether an application can work.  No node, restore or rollout may wait for this."""
+    if health.is_stalled(description):
+        _, reason = health.check(description)
+        return plain(reason)
+    if description.refusal is not None:
+        return plain(description.refusal.text)
+    return plain(None)
 
 
 def may_stop(description: DescribeCluster.Answer, activity: Activity,

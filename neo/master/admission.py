@@ -5,12 +5,11 @@ from ..cluster.nodes.misdirection import ANOTHER_NODE, names_a_storage
 from ..cluster.nodes.node import Peer, Refused, handles, make_room
 from ..cluster.nodes.roles import FOLLOWER, WATCHER, parse_client_label
 from ..cluster.table.cluster_version import PREVIOUS, TOO_OLD, is_too_old
-from ..cluster.table.earlier_backup import IMPORTER
 from ..protocol.limits import MAX_CLIENTS
 from ..protocol.packets import Identify, RefusePrimary
-from ..protocol.types import ClientKind, ClusterState, ErrorCode, NodeKind
+from ..protocol.types import ClusterState, ErrorCode, NodeKind
 from . import site_watchers
-from .serving.history.in_place_note import KEPT_OUT, UNFINISHED
+from .refusal import applies, refusals
 from .serving.reachability.writers import kind_by_name
 
 RECOVERING, RUNNING = ClusterState.RECOVERING, ClusterState.RUNNING
@@ -160,20 +159,12 @@ def refuse_primary(master: Any, peer: Peer, packet: RefusePrimary, request_id: i
 
 def _why_kept_out(master: Any, packet: Identify) -> str:
     """Return why this client must wait until the cluster has its data, or ''."""
-    serving = master.serving
     kind, is_read_only = parse_client_label(packet.database)
     kind = kind or kind_by_name(packet.name, packet.cluster)
-    if kind in KEPT_OUT and serving.in_place.is_unfinished():
-        return UNFINISHED
-    if kind != ClientKind.APPLICATION:
-        return ''
-    if master.refusal:
-        return str(master.refusal)
-    if serving.staging.is_unfinished():
-        return 'the refresh of this staging copy has not finished'
-    if is_read_only or packet.name.endswith(IMPORTER):
-        return ''
-    return str(serving.awaited_restore.refusal())
+    for refusal in refusals(master.serving, master.refusal):
+        if applies(refusal, kind, is_read_only, packet.name):
+            return refusal.text
+    return ''
 
 
 def _join(master: Any, peer: Peer, packet: Identify, request_id: int) -> None:

@@ -140,6 +140,12 @@ class Incomplete(IntEnum):
     NO, EMPTIED, RESTORE, MIGRATION, FIRST_COPY, UPSTREAM, PROMOTED = range(7)
 
 
+class RefusalCause(IntEnum):
+    """Why applications are kept out: an unfinished RESTORE in place, the primary's own SERVER, an
+    unfinished REFRESH, or a new cluster beside an EARLIER_BACKUP.  No primary reports UNKNOWN."""
+    UNKNOWN, RESTORE, SERVER, REFRESH, EARLIER_BACKUP = range(5)
+
+
 class Encoding(IntEnum):
     """The format of a stored revision: its data, plain or compressed; BLOB: a list of the objects
     that hold the chunks of a blob, plus its data; CHUNK: one of those chunks.  A deletion has no
@@ -185,6 +191,7 @@ ClusterStateType = Enum(ClusterState)
 ClientKindType = Enum(ClientKind)
 HoldKindType = Enum(HoldKind)
 IncompleteType = Enum(Incomplete)
+RefusalCauseType = Enum(RefusalCause)
 EncodingType = Enum(Encoding)
 ErrorCodeType = Enum(ErrorCode)
 
@@ -371,6 +378,8 @@ JobProblem = Struct('JobProblem', """A `job` that has failed or is unfinished: "
 applications have committed since (None: unknown, or another job).""",
                     job=Name, text=Text,
                     is_in_use=FromText(Optional(Bool), 'text', older_texts.is_in_use))
+Refusal = Struct('Refusal', """Why a running cluster admits no application that may write.""",
+                 cause=RefusalCauseType, text=Text)
 Lag = Struct('Lag', """Replication lag of a standby: it has everything committed until
 `milliseconds` ago, and lacks `transactions`, or `more` (None: unknown).  `trouble` says why it
 cannot continue.""",

@@ -121,6 +121,13 @@ class Incomplete(IntEnum):
     UPSTREAM = 5
     PROMOTED = 6
 
+class RefusalCause(IntEnum):
+    UNKNOWN = 0
+    RESTORE = 1
+    SERVER = 2
+    REFRESH = 3
+    EARLIER_BACKUP = 4
+
 class Encoding(IntEnum):
     PLAIN = 0
     ZLIB = 1
@@ -166,6 +173,7 @@ ClusterStateType: Type
 ClientKindType: Type
 HoldKindType: Type
 IncompleteType: Type
+RefusalCauseType: Type
 EncodingType: Type
 ErrorCodeType: Type
 
@@ -456,6 +464,10 @@ class JobProblem(NamedTuple):
     job: str
     text: str
     is_in_use: bool | None = ...
+
+class Refusal(NamedTuple):
+    cause: int
+    text: str
 
 class Lag(NamedTuple):
     milliseconds: int | None

@@ -23,7 +23,7 @@ RESPONSES = {
                  ' figure, and `time` as UNIX timestamps',
     '/metrics': 'Metrics of the cluster, its policies and this daemon',
     '/live': '200 if this node responds',
-    '/ready': '200 if the cluster is serving, otherwise 503 and the reason',
+    '/ready': '200 if the cluster is serving and admits applications, otherwise 503 and the reason',
     '/may-stop': 'With `?node=S3`: 200 if that node can be stopped, otherwise 503 and the reason'}
 
 

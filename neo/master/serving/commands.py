@@ -20,10 +20,11 @@ from ...protocol.limits import MAX_REPLICAS
 from ...protocol.packets import (AddStorages, Check, DescribeIds, DropStorage, KillNode, Leave,
                                  SetClusterState, SetReplicas, Shrink, Tweak)
 from ...protocol.types import (MAX_ID, CellState, CheckedRow, ClusterState, ErrorCode, Incomplete,
-                               JobProblem, NodeKind, as_reason)
+                               JobProblem, NodeKind, Refusal, RefusalCause, as_reason)
 from ..announcements import ordered
 from ..import_progress import Imports
 from ..last_backup import Backups
+from ..refusal import refusals
 from .checks import departing_cells
 from .checks.comparison import Task
 from .copies.rebuild_status import reserve_text
@@ -77,6 +78,7 @@ def start(master: MasterWithServing, peer: Peer, packet: SetClusterState, reques
 def describe_ids(master: MasterWithServing, peer: Peer, packet: DescribeIds,
                  request_id: int) -> None:
     serving = master.serving
+    refused_for = refusals(serving, master.refusal)
     used = {id: storage.data.space.used for id, storage in master.members.storages.items()}
     master.answer(peer, request_id, DescribeIds.Answer(
         master.cluster.id,
@@ -94,22 +96,24 @@ def describe_ids(master: MasterWithServing, peer: Peer, packet: DescribeIds,
         protocols=master.members.protocols(),
         jobs=job_problems(master.backups, master.imports,
                           serving.transactions.last_told if serving else None,
-                          serving.completeness.reason if serving else Incomplete.NO,
-                          master.refusal or (serving.awaited_restore.refusal() if serving else '')),
+                          serving.completeness.reason if serving else Incomplete.NO, refused_for),
         staging=serving.staging.read() if serving else None,
         bypass_slow=bypasses_slow(master.notes) if serving else None,
         set_aside=tuple(serving.bypass_times.set_aside()) if serving else (),
         pack_awaits=as_reason(serving.packing.awaited) if serving else '',
-        pack_awaits_standby=bool(serving and serving.packing.awaits_standby())))
+        pack_awaits_standby=bool(serving and serving.packing.awaits_standby()),
+        refusal=refused_for[0] if refused_for else None))
 
 
 def job_problems(backups: Backups, imports: Imports, last_tid: int | None,
-                 incomplete: Incomplete, refusal: str = '') -> tuple[JobProblem, ...]:
-    """`last_tid` is None while it is unknown, and with it whether applications have committed.
-    `refusal` says why they are kept out of a new cluster."""
+                 incomplete: Incomplete, refused_for: list[Refusal]) -> tuple[JobProblem, ...]:
+    """`last_tid` is None while it is unknown, and with it whether applications have committed."""
     found = []
-    if refusal:
-        found.append(JobProblem(AWAITED_RESTORE, refusal))
+    for refusal in refused_for:
+        # The table shows an unfinished restore or refresh, which needs no person to decide.
+        if refusal.cause in (RefusalCause.SERVER, RefusalCause.EARLIER_BACKUP):
+            found.append(JobProblem(AWAITED_RESTORE, refusal.text))
+            break
     if failure := backups.failed_check():
         found.append(JobProblem(BACKUP_CHECK, failure))
     if directories := backups.diverged():

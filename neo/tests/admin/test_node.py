@@ -5,13 +5,15 @@ import re
 import pytest
 
 from neo.admin.node import ACTIVITY, Admin
+from neo.admin.refusal import NOT_ASKED
 from neo.cluster.monitoring.activity import INTERVAL, NONE
 from neo.cluster.nodes import discovery, events
 from neo.protocol import limits
 from neo.protocol.packets import (ClusterStateChanged, DescribeActivity, DescribeCluster,
                                   DescribeIds, Error, Identify, NodesChanged, Ping, SetClusterState,
                                   TableChanged)
-from neo.protocol.types import ClusterState, ErrorCode, NodeInfo, NodeKind, NodeState
+from neo.protocol.types import (ClusterState, ErrorCode, NodeInfo, NodeKind, NodeState, Refusal,
+                                RefusalCause)
 MASTER_ADDRESS = '10.0.0.1', 10000
 M1 = NodeInfo('M1', NodeKind.MASTER, MASTER_ADDRESS, NodeState.RUNNING, '', '', '', '')
 S1 = NodeInfo('S1', NodeKind.STORAGE, ('10.0.0.2', 1), NodeState.RUNNING, 'left', '', '', '')
@@ -307,3 +309,24 @@ def test_it_does_not_wait_for_the_master_for_ever(world):
     world.now = timer.at
     world.step(events.TimerFired(timer.name))
     assert world.of(events.Exit)[0].status == 0
+
+
+def test_each_term_is_asked_whether_it_admits_applications():
+    def answer(refusal):
+        asked, = [sent for sent in world.sent(MASTER) if type(sent.packet) is DescribeIds]
+        world.hear(MASTER, DescribeIds.Answer(b'c' * 16, 0, 0, (), (), refusal=refusal),
+                   asked.request_id)
+
+    world = World()
+    world.admin.has_page = True
+    world.join()
+    assert world.admin.latest().refusal == NOT_ASKED
+    answer(None)
+    assert world.admin.latest().refusal is None
+
+    world.hear(MASTER, ClusterStateChanged(ClusterState.VERIFYING, ''))
+    world.hear(MASTER, ClusterStateChanged(ClusterState.RUNNING, ''))
+    assert world.admin.latest().refusal == NOT_ASKED
+    restore = Refusal(RefusalCause.RESTORE, 'a restore has not finished')
+    answer(restore)
+    assert world.admin.latest().refusal == restore

@@ -9,10 +9,13 @@ from neo.admin import web
 from neo.admin.throughput import Activity
 from neo.cluster.monitoring.activity import INTERVAL, NONE
 from neo.protocol.packets import DescribeActivity
-from neo.protocol.types import Durations, Maintenance, SlowOperation, StorageActivity, Vitals
+from neo.protocol.types import (Durations, Maintenance, Refusal, RefusalCause, SlowOperation,
+                                StorageActivity, Vitals)
 
 from ..cluster.test_health import described
 from ..pages import text as page
+
+REFUSAL = Refusal(RefusalCause.SERVER, 'this volume is new')
 
 
 def asked(path: str, query: dict[str, str] | None = None, activity: Activity | None = None,
@@ -52,6 +55,9 @@ def test_machines_come_with_the_worst_problems_first() -> None:
     ('/ready', {}, {}, 200, 'ok'),
     ('/ready', {}, {'down': 'S2'}, 200, 'ok'),
     ('/ready', {}, {'state': 0, 'reason': 'waiting for S3'}, 503, 'waiting for S3'),
+    ('/ready', {}, {'refusal': REFUSAL}, 503, 'this volume is new'),
+    ('/live', {}, {'refusal': REFUSAL}, 200, 'ok'),
+    ('/may-stop', {'node': 'S3'}, {'refusal': REFUSAL}, 200, 'S3 can be stopped'),
     ('/may-stop', {'node': 'S3'}, {}, 200, 'S3 can be stopped'),
     ('/may-stop', {'node': 'S3'}, {'down': 'S2'}, 503, 'only readable copy'),
     ('/may-stop', {'node': 'S9'}, {}, 503, 'there is no node S9'),

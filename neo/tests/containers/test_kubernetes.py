@@ -66,6 +66,16 @@ def test_no_node_is_restarted_because_others_are_down() -> None:
     assert {it['livenessProbe']['httpGet']['path'] for it in pod['containers']} == {'/live'}
 
 
+def test_no_pod_waits_until_applications_are_admitted() -> None:
+    """The admin node's /ready fails during a restore, which must neither be cut off nor keep the
+    pods from being replaced."""
+    found = resources(DEPLOY)
+    admin, *_ = found['StatefulSet']['spec']['template']['spec']['containers']
+    assert admin['command'] == ['neoadmin']
+    assert 'readinessProbe' not in admin and 'startupProbe' not in admin
+    assert found['Service']['spec']['publishNotReadyAddresses']
+
+
 def test_a_stopped_backup_job_is_noticed() -> None:
     found = resources(DEPLOY)
     admin = found['StatefulSet']['spec']['template']['spec']['containers'][0]

@@ -1,14 +1,11 @@
 """What the cluster remembers of an in-place restore (docs/design/restores.md, "In place")."""
 from ....cluster.notes.declared import IN_PLACE, InPlacePlan
 from ....cluster.table.timelines import since
-from ....protocol.types import BackupPoint, ClientKind, RestorePlan
+from ....protocol.types import BackupPoint, RestorePlan
 from ...notes import Notes
 from ...tables import Tables
 
 NO_POINT = BackupPoint('', 0, 0)
-KEPT_OUT = ClientKind.APPLICATION, ClientKind.BACKUP
-UNFINISHED = ('a restore has not finished. If `neoctl restore --in-place` is no longer running,'
-              ' repeat it')
 
 
 class InPlaceNote:
