@@ -9,6 +9,7 @@ from dataclasses import replace
 from transaction.interfaces import TransientError
 from ZODB.POSException import POSError
 
+from ..backup.access import Access
 from ..backup.source.connector import Connector
 from ..cli.console import Console, Stop
 from ..cli.identity import portrait
@@ -28,9 +29,7 @@ from .generations import Generations
 from .in_place.steps import InPlaceRestore, Site
 from .new_cluster import NewCluster
 from .overview import listing
-from .places import Access
 from .procedure import Plan, execute, plan
-from .recovery import to_restore
 from .resolve import Offer, Request
 
 
@@ -90,7 +89,11 @@ class RestoreDialog:
         generations = Generations(self._location)
         if self._options.dry_run:
             self._list(generations)
-        source = to_restore(generations, self._options.source, self._copier)
+        if self._options.source is None:
+            source = generations.latest(self._backups.access, self.show,
+                                        self._copier.request.may_need_earlier_clusters)
+        else:
+            source = generations.named(self._options.source)
         chosen = self._copier.choose(source.url)
         point = chosen.point if isinstance(chosen, Offer) else chosen
         target = NewCluster(self._copier, self._connect, self._admin, generations,

@@ -4,15 +4,13 @@ Each cluster writes to a prefix of its own, such as `main/2-5f0c91ab`: a number,
 import os
 import re
 import tempfile
-from collections.abc import Iterator
-from contextlib import closing, contextmanager, suppress
+from collections.abc import Callable
+from contextlib import closing
 from typing import NamedTuple
 
-from ..backup.access import bucket_at
+from ..backup.access import Access, bucket_at
 from ..backup.medium.bucket import BucketMedium
-from ..backup.store.directory import Directory
 from ..backup.store.file_format import Extent, Name
-from ..backup.store.keys import key_for
 from ..backup.store.overlap import refuse_any_blobs
 from ..client.blobs.bucket.content import Part
 from ..client.blobs.bucket.prefix import BucketClient
@@ -21,6 +19,7 @@ from ..cluster.ids import tid_text
 from ..configuration.conf_syntax import UsageError
 
 NAME = re.compile(r'([1-9][0-9]*)-([0-9a-f]{8})')
+NO_BACKUP = 'there is no complete backup in %s'
 PROBE_SIZE = 4096               # bytes; Garage cannot copy a much smaller object as a part
 
 
@@ -33,17 +32,6 @@ class Generation(NamedTuple):
 
     def __str__(self) -> str:
         return '%s, up to %s' % (self.url, tid_text(self.last))
-
-    @contextmanager
-    def reading(self, key_file: str) -> Iterator[Directory]:
-        with closing(BucketMedium(bucket_at(self.url))) as medium:
-            with Directory(medium, key_for(medium, key_file)).reading() as directory:
-                yield directory
-
-    def check_key(self, key_file: str) -> None:
-        """Raise BackupError if the generation has another key.  This writes nothing."""
-        with closing(BucketMedium(bucket_at(self.url))) as medium:
-            Directory(medium, key_for(medium, key_file)).inspect()
 
 
 class Generations:
@@ -68,17 +56,37 @@ class Generations:
         number = 1 + max([generation.number for generation in self._all], default=0)
         return Generation(number, cluster, '%s/%d-%s' % (self.url, number, cluster))
 
+    def named(self, url: str) -> Generation:
+        """Raises UsageError."""
+        for generation in self.written:
+            if generation.url == url.rstrip('/'):
+                return generation
+        raise UsageError(NO_BACKUP % url)
 
-def earlier_generations(url: str, endpoint: str) -> list[str]:
-    """Return the URLs of the generations before this one, if it is one."""
-    parent, _, name = url.rstrip('/').rpartition('/')
-    found = NAME.fullmatch(name)
-    if found is None or found[1] == '1':
-        return []
-    with suppress(BucketRefused, ValueError):   # the credentials may reach only this generation
-        return [generation.url for generation in Generations(parent, endpoint).written
-                if generation.number < int(found[1])]
-    return []
+    def latest(self, access: Access, inform: Callable[[str], None],
+               is_for_time: bool = False) -> Generation:
+        """Return the last one whose first backup has finished.  Raises UsageError."""
+        for generation in reversed(self.written):
+            if _was_completed(generation, access):
+                if not is_for_time:
+                    check_is_latest(generation, self.written)
+                return generation
+            inform('skipping %s: its first backup has not finished' % (generation,))
+        raise UsageError(NO_BACKUP % self.url)
+
+
+def _was_completed(generation: Generation, access: Access) -> bool:
+    """Damage must be reported, and not lead to an older backup."""
+    with access.opened(generation.url) as directory, directory.reading():
+        return any(branch.complete or branch.problem for branch in directory.branches)
+
+
+def check_is_latest(chosen: Generation, written: list[Generation]) -> None:
+    """An earlier cluster may have lived on, or a later one may have got only part of its data."""
+    longest = max(written, key=lambda generation: generation.last)
+    if longest.number <= chosen.number and longest.last > chosen.last:
+        raise UsageError('the latest cluster has the backup %s, but an earlier one has %s: choose'
+                         ' one with --from URL' % (chosen, longest))
 
 
 def _last_tid(client: BucketClient, directory: str) -> int:

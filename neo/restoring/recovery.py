@@ -15,8 +15,7 @@ from ..configuration.conf_syntax import UsageError
 from ..protocol.packets import DescribeCluster
 from ..protocol.types import ClusterState, NodeKind
 from ..runtime.ask import NoAnswer
-from .copier import Copier
-from .generations import Generation, Generations
+from .generations import Generations
 
 NO_CLUSTER = UsageError, NoAnswer, Nothing      # what a request to an admin node may raise
 IN_USE = 50                     # transactions: far more than the start of an application commits
@@ -24,6 +23,14 @@ IN_USE = 50                     # transactions: far more than the start of an ap
 
 class _Reader(WorkerStorage):
     client_name = 'backup job'
+
+
+def describe_running(admin: Connection) -> DescribeCluster.Answer:
+    """Raises NO_CLUSTER."""
+    found = admin.describe()
+    if found.state != ClusterState.RUNNING or not (found.table and found.cluster_id):
+        raise UsageError('the cluster is not running: %s' % (found.reason or 'try again'))
+    return found
 
 
 class Recovery:
@@ -44,9 +51,7 @@ class Recovery:
             self._describe()            # a restore marks the cluster before its first transaction
 
     def _describe(self) -> None:
-        self._found = found = self._admin.describe()
-        if found.state != ClusterState.RUNNING or not (found.table and found.cluster_id):
-            raise UsageError('the cluster is not running: %s' % (found.reason or 'try again'))
+        self._found = found = describe_running(self._admin)
         self.table = PartitionTable.unpack(found.table)
         self.portrait = portrait(found)
 
@@ -106,34 +111,3 @@ def risks_of_other_site(found: DescribeCluster.Answer, has_other_site: bool) -> 
         return ['The other site does not answer. Unless it is lost too, it has later data than the'
                 ' backup, and both sites could accept writes']
     return []
-
-
-def to_restore(generations: Generations, named: str | None, copier: Copier) -> Generation:
-    """Return the generation at that URL, or else the last one whose first backup has finished."""
-    key_file = copier.backups.access.key_file
-    assert key_file is not None
-    for generation in reversed(generations.written):
-        if named is not None:
-            if generation.url == named.rstrip('/'):
-                return generation
-        elif _was_completed(generation, key_file):
-            if not copier.request.may_need_earlier_clusters:
-                check_is_latest(generation, generations.written)
-            return generation
-        else:
-            copier.console.inform('skipping %s: its first backup has not finished' % (generation,))
-    raise UsageError('there is no complete backup in %s' % (named or generations.url))
-
-
-def _was_completed(generation: Generation, key_file: str) -> bool:
-    """Damage must be reported, and not lead to an older backup."""
-    with generation.reading(key_file) as directory:
-        return any(branch.complete or branch.problem for branch in directory.branches)
-
-
-def check_is_latest(chosen: Generation, written: list[Generation]) -> None:
-    """An earlier cluster may have lived on, or a later one may have got only part of its data."""
-    longest = max(written, key=lambda generation: generation.last)
-    if longest.number <= chosen.number and longest.last > chosen.last:
-        raise UsageError('the latest cluster has the backup %s, but an earlier one has %s: choose'
-                         ' one with --from URL' % (chosen, longest))

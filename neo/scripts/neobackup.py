@@ -13,7 +13,7 @@ from ..restoring.backups import Backups
 from ..restoring.catalog import Point
 from ..restoring.copier import Copier
 from ..restoring.one_object import restore_object
-from ..restoring.places import SiteDirectory
+from ..restoring.places import place_at
 from ..restoring.procedure import Target, execute, plan
 from ..restoring.resolve import Offer, Request
 from ..restoring.targets import ClusterTarget, FileTarget
@@ -56,7 +56,7 @@ class Command(BackupProgram):
         options = self.options
         location = options.directory
         if options.at and not options.bucket:
-            location = SiteDirectory(location, options.encryption_key).latest()
+            location = place_at(location, self.access).latest()
         chosen = copier.choose(location)
         if isinstance(chosen, Offer):
             # For a script, the refusal may be the only sign that the backup is stale.

@@ -179,7 +179,7 @@ class Processes:
         log.name = 'backup check'
         try:
             with closing(BackupPlace(self._backup.place, self._backup.key_file, directory)) as site:
-                location = site.location_for(cluster.id())
+                location = site.backups.location_for(cluster.id())
             return check_request(self._backup, location, cluster.conf).run(logging_console(log))
         except FAILURES as error:
             log(logging.ERROR, reason(error))

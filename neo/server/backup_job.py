@@ -93,7 +93,7 @@ class BackupJob:
             standing = writer.standing(record)
             if record and standing is Standing.OWN:
                 self._report_own(site)
-                if writer.stays(record, _doubt_after_crash(record, site.is_bucket)):
+                if writer.stays(record, _doubt_after_crash(record, site.backups.is_bucket)):
                     return writer.beat(record)
             elif standing is not Standing.OUTDATED and self._may_claim(site, record):
                 return writer.beat(writer.claim(record))
@@ -153,10 +153,10 @@ class BackupJob:
     def _own_location(self, site: BackupPlace) -> str:
         """An interrupted takeover may have left the backup of another cluster as the latest."""
         cluster_id = self._cluster.id()
-        while not site.may_continue(cluster_id):
+        while not site.backups.may_continue(cluster_id):
             self._channel.send(standing=admission.FOREIGN, problem='')
             time.sleep(BEAT)
-        return site.location_for(cluster_id)
+        return site.backups.location_for(cluster_id)
 
     def _keep_beating(self, site: BackupPlace) -> None:
         """The last beat says that this volume has stopped, so that its next job need not wait."""

@@ -6,16 +6,14 @@ from contextlib import closing, suppress
 from transaction.interfaces import TransientError
 from ZODB.POSException import POSError
 
+from ..backup.access import Access, medium_at
 from ..backup.source.source import State
 from ..backup.store.errors import BackupError
-from ..backup.store.file_format import Name
 from ..backup.store.timeline_record import ACCEPTED
 from ..cluster.ids import tid_at
-from ..cluster.table.blob_settings import SCHEME
 from ..history.errors import MigrationError
 from ..protocol.types import RestoreEnd
 from ..restoring import places
-from ..restoring.generations import Generations
 from ..restoring.recovery import NO_CLUSTER
 from .admission import STAGING
 from .volume import Volume, is_unmounted_backup
@@ -37,25 +35,22 @@ class BackupPlace:
     def __init__(self, place: str, key_file: str | None, directory: str) -> None:
         check_mounted(place)
         self.place = place
+        self.backups = places.place_at(place, Access(key_file))
         self._key_file = key_file
         self._volume = Volume(directory)
-        self._medium = places.medium_at(place)
+        self._medium = medium_at(place)
         self.writer = Writer(self._medium, directory)
 
     def close(self) -> None:
         self._medium.close()
-
-    @property
-    def is_bucket(self) -> bool:
-        return self.place.startswith(SCHEME)
 
     def latest_cluster(self) -> str | None:
         """Return how the id of the cluster with the latest backup begins, or None if the place has
         no site."""
         if self._key_file and not os.access(self._key_file, os.R_OK):
             raise BackupError('cannot read the key %s' % self._key_file)
-        found = places.latest_cluster(self.place, self._key_file)
-        other = None if found else self._other_layout()
+        found = self.backups.latest_cluster()
+        other = None if found else self.backups.other_layout()
         if other and self._volume.awaits_restore:
             raise BackupError('%s has a backup that neoserver has not made: restore it with `neoctl'
                               ' restore --in-place --from %s`, or choose an empty place'
@@ -64,31 +59,6 @@ class BackupPlace:
             raise BackupError('%s has a backup that neoserver has not made: choose an empty place'
                               % other)
         return found
-
-    def _other_layout(self) -> str | None:
-        """Return a backup that is one level away from where neoserver would keep it."""
-        if self.is_bucket:
-            return self.place if _has_files(self._medium.names()) else None
-        for entry in sorted(os.scandir(self.place), key=lambda entry: entry.name, reverse=True):
-            if entry.is_dir() and not places.OWN_NAME.fullmatch(entry.name):
-                with suppress(PermissionError):
-                    if _has_files(os.listdir(entry.path)):
-                        return entry.path
-        return None
-
-    def may_continue(self, cluster_id: bytes) -> bool:
-        """Return whether the backups of this cluster would be the site's latest."""
-        if self.is_bucket:
-            generations = Generations(self.place)
-            own = generations.of(cluster_id)
-            return all(other.number <= own.number for other in generations.written)
-        return not places.SiteDirectory(self.place, self._key_file).is_foreign(cluster_id)
-
-    def location_for(self, cluster_id: bytes) -> str:
-        """Return the backup of this cluster, as neobackup takes it."""
-        if self.is_bucket:
-            return Generations(self.place).of(cluster_id).url
-        return self.place
 
     # -- another writer ---------------------------------------------------------------------------
     def check_unused(self, say: Callable[[str], None]) -> Record | None:
@@ -121,27 +91,13 @@ class BackupPlace:
     def begin_generation(self, state: State) -> str:
         """Let the cluster in this state begin a backup of its own, as the site from now on.  Return
         where the latest backup then is."""
-        access = places.Access(self._key_file)
-        if self.is_bucket:
-            generations = Generations(self.place)
-            earlier = generations.written[-1].url
-            location = generations.next_of(state.cluster_id).url
-        else:
-            site = places.SiteDirectory(self.place, self._key_file)
-            with access.opened(self.place) as directory, directory.alone():
-                # An old copy of the volume has the id of the backup, but must not continue it.
-                earlier = site.set_aside(cluster_id=b'') or site.latest()
-            location = self.place
+        earlier, location = self.backups.begin_generation(state.cluster_id)
         # This cluster existed before, so its own history does not show since when it is the site.
         start = RestoreEnd(state.history, max(tid_at(state.time), state.last + 1), state.last,
                            ACCEPTED)
-        with access.opened(location) as directory, directory.writing():
+        with self.backups.access.opened(location) as directory, directory.writing():
             directory.timelines.add((), [start])
         return earlier
-
-
-def _has_files(names: list[str]) -> bool:
-    return any(Name.parse(name) for name in names)
 
 
 def check_mounted(location: str) -> None:
@@ -153,7 +109,7 @@ def check_mounted(location: str) -> None:
 def check_may_write(location: str, endpoint: str, directory: str) -> None:
     """Raise BackupError if a neoserver on another volume than `directory` writes this backup."""
     place = places.site_of(location)
-    with closing(places.medium_at(place, endpoint)) as medium:
+    with closing(medium_at(place, endpoint)) as medium:
         writer = Writer(medium, directory)
         record = None
         with suppress(FileNotFoundError):

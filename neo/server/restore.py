@@ -146,7 +146,7 @@ class ServerRestore(RestoreDialog):
         return self._record.token != Volume(self._directory).restore_token()
 
     def _has_site(self) -> bool:
-        return places.latest_cluster(self._backup.place, self._options.encryption_key) is not None
+        return self._backup.backups.latest_cluster() is not None
 
     def _set_aside(self, why: str, description: DescribeCluster.Answer | None) -> bool:
         """Return whether the restore continues."""

@@ -15,7 +15,7 @@ from typing import NamedTuple
 
 from ..backup.medium.interface import FULL_DISK, Listed, Medium
 from ..disk import replace_file
-from ..restoring.places import WRITER
+from ..restoring.places.interface import WRITER
 
 CLAIMS = 'backup-writer.json'   # on the volume
 MOST_CLAIMS = 8                 # places that a volume remembers

@@ -13,13 +13,10 @@ from ...backup.source.connector import Connector
 from ...backup.store.errors import BackupError
 from ...backup.store.overlap import refuse_any_blobs
 from ...client.exception import NEOStorageError
-from ...cluster.table.blob_settings import SCHEME
 from ...commands.base.connection import Connection
 from ...history.errors import MigrationError, reason, writing
 from .. import places
 from ..copier import Copier
-from ..generations import Generations
-from ..recovery import Recovery, to_restore
 
 BUSY = 30.0                     # seconds to wait for a backup that is running
 POLL = .2
@@ -36,15 +33,12 @@ class SiteBackup:
         self._admin = admin
         self._connect = connect
         self._access = copier.backups.access
-        self._directory = None
-        if not location.startswith(SCHEME):
-            self._directory = places.SiteDirectory(location, self._access.key_file)
+        self.place = places.place_at(location, self._access)
 
     def latest(self) -> str:
         """Return the site's latest backup, which may be that of a lost cluster."""
-        if self._directory:
-            return self._directory.latest()
-        return to_restore(Generations(self.location), None, self._copier).url
+        copier = self._copier
+        return self.place.latest(copier.console.inform, copier.request.may_need_earlier_clusters)
 
     def contains(self, location: str) -> bool:
         return location.startswith(self.location + '/')
@@ -52,14 +46,8 @@ class SiteBackup:
     # -- the data that is replaced ----------------------------------------------------------------
     def place_for(self, cluster_id: bytes) -> str:
         """What a new cluster has instead of the site must not become the site's latest backup."""
-        if self._directory:
-            if not self._directory.is_foreign(cluster_id):
-                return self.location
-        else:
-            recovery = Recovery(self._admin, Generations(self.location))
-            if recovery.own.last or not recovery.awaited():
-                return recovery.own.url
-        return places.for_replaced_data(self.location, cluster_id)
+        own = self.place.own_backup(self._admin)
+        return self.place.for_replaced_data(cluster_id) if own.awaited else own.location
 
     def save(self, location: str) -> bool:
         """Back up the cluster, and let nothing expire.  Report a failure, and return False."""
@@ -101,16 +89,15 @@ class SiteBackup:
 
     # -- the backup of a lost cluster -------------------------------------------------------------
     def is_foreign(self, cluster_id: bytes) -> bool:
-        return self._directory is not None and self._directory.is_foreign(cluster_id)
+        return self.place.is_foreign(cluster_id)
 
     def set_aside(self, cluster_id: bytes) -> str | None:
         """Let this cluster be backed up into the site's directory.  Return the place to which the
         backup of another cluster has moved, if there was one."""
-        directory = self._directory
-        if directory is None or not (directory.is_foreign(cluster_id) or directory.is_moving()):
+        if not (self.place.is_foreign(cluster_id) or self.place.is_moving()):
             return None
         with self._alone(self.location):
-            return directory.set_aside(cluster_id)
+            return self.place.set_aside(cluster_id)
 
     def is_being_set_aside(self) -> bool:
-        return self._directory is not None and self._directory.is_moving()
+        return self.place.is_moving()

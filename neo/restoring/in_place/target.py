@@ -10,7 +10,6 @@ from ...backup.store.commits import last_tid
 from ...backup.store.errors import BackupError
 from ...client.exception import BrokenData, NEOStorageError
 from ...cluster.ids import tid_text
-from ...cluster.table.blob_settings import SCHEME
 from ...cluster.table.incomplete import ACCEPT
 from ...commands.base.connection import Connection
 from ...commands.base.losses import COUNTED, bypassed_copy, unsaved_commits
@@ -191,8 +190,8 @@ class InPlaceTarget(ClusterTarget):
                              new_backup=self._is_new(), above=blobs.above)
 
     def _backup_disk(self) -> room.Disk | None:
-        location = self._site_backup.location
-        return room.backup_disk(None if location.startswith(SCHEME) else location)
+        place = self._site_backup.place
+        return room.backup_disk(None if place.is_bucket else place.location)
 
     def _is_new(self) -> bool:
         """Return whether the cluster will begin a backup of its own."""

@@ -11,19 +11,20 @@ import gc
 import sys
 from argparse import ArgumentParser, Namespace
 from contextlib import closing, suppress
-from functools import cached_property, partial
+from functools import partial
 from pathlib import Path
 from typing import NoReturn
 
 from transaction.interfaces import TransientError
 from ZODB.POSException import POSError
 
+from ...backup.access import Access, is_in_bucket
 from ...backup.jobs.comparing import ComparisonRequest
 from ...cli.job_pipe import NEEDS_OPERATOR, RESULT, NeedsOperator
 from ...client.blobs.bucket.prefix import BucketClient
 from ...client.exception import ClusterUnavailable, NEOStorageError
 from ...cluster.formatting import printable
-from ...cluster.table.blob_settings import SCHEME, bucket_of
+from ...cluster.table.blob_settings import bucket_of
 from ...commands.base.connection import connection_by_file
 from ...configuration.conf_syntax import UsageError
 from ...history.errors import MigrationError, reason
@@ -34,6 +35,7 @@ from ...protocol.types import BlobSettings
 from ...restoring import generations
 from ...restoring.dialog import RestoreDialog
 from ...restoring.generations import Generations
+from ...restoring.places import place_at
 from ...restoring.recovery import NO_CLUSTER, Recovery
 from ...runtime.security.protection import ProtectionError
 from ...runtime.system.output import declare_result, program
@@ -51,26 +53,19 @@ class Job:
     def __init__(self, options: Namespace) -> None:
         self._options = options
         self._key = _key_beside(options.file)
-
-    @cached_property
-    def _generations(self) -> Generations:
-        return Generations(self._options.url)
-
-    def _recovery(self) -> Recovery:
-        return Recovery(connection_by_file(self._options.file), self._generations)
+        self._place = place_at(options.url, Access(self._key))
 
     def _check_key(self) -> None:
         """Another site that names this prefix must not make the latest backup in it."""
-        for generation in self._generations.written[-1:]:
-            generation.check_key(self._key)
+        self._place.latest_cluster()
 
     def _own_url(self) -> str:
-        recovery = self._recovery()
-        if not recovery.own.last:
-            if awaited := recovery.awaited():
-                raise UsageError(restore_advice(awaited))
+        own = self._place.own_backup(connection_by_file(self._options.file))
+        if own.awaited:
+            raise UsageError(restore_advice(own.awaited))
+        if not own.is_begun:
             self._check_key()
-        return recovery.own.url
+        return own.location
 
     def run(self, arguments: list[str]) -> int:
         """`arguments` are this program's command line, which is one of neobackup too."""
@@ -101,7 +96,7 @@ class Job:
             print('note: ' + note)
         self._check_key()
         with suppress(*NO_CLUSTER):             # other machines may not be installed yet
-            recovery = self._recovery()
+            recovery = Recovery(connection_by_file(self._options.file), Generations(url))
             if awaited := recovery.awaited():
                 raise NeedsOperator(awaited)
             url = recovery.own.url
@@ -132,7 +127,7 @@ def _restore(options: Namespace) -> int:
     if directory := control.directory_of(options.file):
         server_restore.run(options, directory)
         return 0
-    if options.url.startswith(SCHEME) and options.encryption_key is None:
+    if is_in_bucket(options.url) and options.encryption_key is None:
         options.encryption_key = _key_beside(options.file)
     with closing(RestoreDialog(options)) as dialog:
         dialog.run()

@@ -6,10 +6,10 @@ import sys
 
 from ZODB.POSException import POSError
 
+from ...backup.access import Access, is_in_bucket
 from ...cluster.formatting import printable
-from ...cluster.table.blob_settings import SCHEME
 from ...history.errors import MigrationError, reason
-from ...restoring.places import latest_cluster
+from ...restoring.places import place_at
 from ...runtime.system.output import program
 from ...setup.bundles.backup_secrets import KEY
 from ...setup.bundles.config_files import ETC
@@ -19,9 +19,9 @@ from ...setup.install.earlier_backup import FOUND, NOT_FOUND
 @program('find backup')
 def main(arguments: list[str]) -> int:
     location, = arguments
-    key_file = '%s/%s' % (ETC, KEY) if location.startswith(SCHEME) else None
+    key_file = '%s/%s' % (ETC, KEY) if is_in_bucket(location) else None
     try:
-        is_found = latest_cluster(location, key_file) is not None
+        is_found = place_at(location, Access(key_file)).latest_cluster() is not None
     except (MigrationError, POSError, OSError) as error:
         print(printable(reason(error)))
         return 1

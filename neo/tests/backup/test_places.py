@@ -3,12 +3,14 @@ from contextlib import closing
 from pathlib import Path
 from typing import Any
 
+from ...backup.access import Access
 from ...backup.store.directory import Directory
 from ...copying.plan import Plan as Options
 from ...restoring.backups import Backups
 from ...restoring.copier import Copier
 from ...restoring.in_place.point import Chooser
-from ...restoring.places import Access, SiteDirectory, earlier_than
+from ...restoring.places import earlier_than
+from ...restoring.places.directory import SiteDirectory
 from ...restoring.resolve import Request
 from .handmade import add, summary
 from .watched import console_for
@@ -20,7 +22,7 @@ def back_up(path: Path, cluster_id: bytes, last: int, **fields: Any) -> None:
 
 
 def test_the_latest_complete_backup_counts(tmp_path: Path) -> None:
-    site = SiteDirectory(str(tmp_path), None)
+    site = SiteDirectory(str(tmp_path), Access())
     back_up(tmp_path, b'z is the first', 10)
     first = site.set_aside(b'second')
     assert site.latest() == first
@@ -34,7 +36,7 @@ def test_the_latest_complete_backup_counts(tmp_path: Path) -> None:
 
 
 def test_finishing_a_move_leaves_the_own_backup_in_place(tmp_path: Path) -> None:
-    site = SiteDirectory(str(tmp_path), None)
+    site = SiteDirectory(str(tmp_path), Access())
     back_up(tmp_path / 'moving-01234567', b'lost', 10)
     back_up(tmp_path, b'new', 20)
     assert site.set_aside(b'new') == str(tmp_path / 'earlier-01234567')

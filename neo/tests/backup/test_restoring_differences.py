@@ -9,6 +9,7 @@ from unittest.mock import patch
 import pytest
 from ZODB.utils import p64
 
+from ...backup.access import Access
 from ...backup.store.errors import BackupError
 from ...client.exception import ClusterUnavailable
 from ...copying.filestorage.target import RestoredFile
@@ -18,7 +19,6 @@ from ...protocol.limits import FREE_SPACE_RESERVE, MiB
 from ...protocol.versions import NEO_2_7
 from ...restoring.backups import Backups
 from ...restoring.copier import Copier
-from ...restoring.places import Access
 from ...restoring.resolve import Request
 from ...scripts.neomigrate import INTERRUPTED
 from .. import former

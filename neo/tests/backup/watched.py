@@ -3,6 +3,7 @@ import io
 from collections.abc import Callable
 from contextlib import ExitStack, closing
 
+from ...backup.access import Access
 from ...backup.source.connector import Connector
 from ...cli.console import Console, Stop
 from ...cli.progress import Progress
@@ -12,7 +13,6 @@ from ...restoring.backups import Backups
 from ...restoring.copier import Copier
 from ...restoring.in_place.steps import WAITING, InPlaceRestore
 from ...restoring.in_place.steps import Site as InstalledSite
-from ...restoring.places import Access
 from ...restoring.procedure import Plan
 from ...restoring.resolve import Request
 from .installation import Installation

@@ -20,10 +20,10 @@ from ...restoring.backups import Backups
 from ...restoring.copier import Copier
 from ...restoring.generations import Generations
 from ...restoring.in_place.site_backup import SiteBackup
-from ...restoring.places import SiteDirectory
+from ...restoring.places import place_at
+from ...restoring.places.directory import SiteDirectory
 from ...restoring.resolve import Request
 from ...scripts.setup.backup_job import Job
-from ...server.backup_place import BackupPlace
 from ..backup.handmade import add, summary
 from ..backup.installation import Installation
 from ..backup.sites import succeeds
@@ -123,7 +123,7 @@ class Life:
         location = self._site.location
         if self._is_bucket:
             return Generations(location).next_of(b'later').url
-        SiteDirectory(location, None).set_aside(b'later')
+        SiteDirectory(location, Access()).set_aside(b'later')
         return location
 
     def _connector(self) -> Connector:
@@ -151,9 +151,8 @@ class Life:
                           self._connector()).place_for(cluster_id)
 
     def _server(self, cluster_id: bytes) -> str:
-        place = BackupPlace(self._site.location, self._access.key_file, str(self._site.directory))
-        with closing(place):
-            return place.location_for(cluster_id) if place.may_continue(cluster_id) else REFUSED
+        place = place_at(self._site.location, self._access)
+        return place.location_for(cluster_id) if place.may_continue(cluster_id) else REFUSED
 
     def _short(self, location: str) -> str | int:
         name = location.removeprefix(self._site.location)

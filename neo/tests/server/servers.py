@@ -15,7 +15,7 @@ import ZODB
 from ...client.exception import ClusterUnavailable
 from ...client.Storage import Storage
 from ...local.ports import Port
-from ...restoring.places import WRITER
+from ...restoring.places.interface import WRITER
 from ...server.writer import SILENCE, SKEW
 from ..daemons import DEADLINE, wait_for
 from ..forkserver import ROOT

@@ -12,7 +12,7 @@ from ...backup.store.directory import Directory
 from ...backup.store.errors import BackupError
 from ...local.forked import fork
 from ...protocol.limits import MiB
-from ...restoring.places import WRITER
+from ...restoring.places.interface import WRITER
 from ...server.acceptance import accept
 from ...server.admission import FOREIGN, OUTDATED, OWN
 from ...server.backup_job import BackupJob, reserve_of

@@ -13,11 +13,12 @@ import pytest
 import ZODB
 import ZODB.config
 
+from ...backup.access import Access
 from ...client.Storage import Storage
 from ...cluster.monitoring.health import is_restoring
 from ...local import control
 from ...protocol.limits import MiB
-from ...restoring.places import MOVING, Access, SiteDirectory
+from ...restoring.places.directory import MOVING, SiteDirectory
 from ...server.own_cluster import OwnCluster
 from ..advice import advised
 from ..daemons import wait_for
@@ -213,7 +214,7 @@ def test_a_backup_that_was_being_moved_is_no_empty_place(new_server, backup):
     lost_site(new_server, backup)
     moving = backup / (MOVING % '0123abcd')
     moving.mkdir()
-    SiteDirectory(str(backup), None)._move_into(moving)
+    SiteDirectory(str(backup), Access())._move_into(moving)
     server = new_server('volume', BACKUP=backup).start()
     server.wait_status('this volume is new')
     assert server.refuses_applications()

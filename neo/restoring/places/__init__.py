@@ -1,0 +1,47 @@
+"""Where the backups of a site's successive clusters are (docs/design/restores.md, "Earlier
+clusters").  Only this module asks whether a place is a directory or a bucket."""
+import os
+from contextlib import suppress
+
+from ...backup.access import Access, is_in_bucket
+from ...client.exception import BucketRefused
+from ..generations import NAME as GENERATION
+from .bucket import SiteBucket
+from .directory import EARLIER, SiteDirectory
+from .interface import REPLACED, SitePlace
+
+
+def place_at(location: str, access: Access) -> SitePlace:
+    if is_in_bucket(location):
+        return SiteBucket(location, access)
+    return SiteDirectory(location, access)
+
+
+def site_of(location: str) -> str:
+    """Return the place of all backups of the site, given one of them."""
+    location = location.rstrip('/') if is_in_bucket(location) else os.path.abspath(location)
+    parent, _, name = location.rpartition('/')
+    is_generation = is_in_bucket(location) and GENERATION.fullmatch(name)
+    if is_generation or name.startswith((EARLIER % '', REPLACED % '')):
+        return parent
+    return location
+
+
+def earlier_than(location: str, access: Access) -> list[str]:
+    """Return the backups of the site's clusters before the one at this location, oldest first."""
+    parent, name = os.path.split(location.rstrip('/'))
+    is_within_place = is_in_bucket(location) or name.startswith(EARLIER % '')
+    return place_at(parent if is_within_place else location, access).before(location)
+
+
+def numbered_before(location: str, access: Access) -> list[str]:
+    """Return the places with lower numbers beside this one, such as /backup/1 for /backup/2,
+    highest first.  Sites that restore by hand give each cluster the next number."""
+    parent, name = os.path.split(location.rstrip('/'))
+    if not name.isdecimal():
+        return []
+    names: list[str] = []
+    with suppress(OSError, BucketRefused, ValueError):      # only this one may be within reach
+        names = place_at(parent, access).subdirectories()
+    lower = [other for other in names if other.isdecimal() and int(other) < int(name)]
+    return [os.path.join(parent, other) for other in sorted(lower, key=int, reverse=True)]

@@ -1,0 +1,70 @@
+"""A prefix in a bucket as the place of a site.  Each cluster has a generation below it."""
+from collections.abc import Callable
+from contextlib import closing, suppress
+
+from ...backup.access import bucket_at
+from ...backup.medium.bucket import BucketMedium
+from ...backup.store.file_format import Name
+from ...client.exception import BucketRefused
+from ...commands.base.connection import Connection
+from ..generations import NAME, Generations
+from ..recovery import Recovery
+from .interface import OwnBackup, SitePlace
+
+
+class SiteBucket(SitePlace):
+
+    is_bucket = True
+
+    def _generations(self) -> Generations:
+        return Generations(self.location, self.access.endpoint)
+
+    def _medium(self) -> closing[BucketMedium]:
+        return closing(BucketMedium(bucket_at(self.location, self.access.endpoint)))
+
+    def latest_cluster(self) -> str | None:
+        for generation in self._generations().written[-1:]:
+            with self.access.opened(generation.url) as directory:
+                directory.inspect()
+            return generation.cluster
+        return None
+
+    def latest(self, inform: Callable[[str], None] = lambda text: None,
+               is_for_time: bool = False) -> str:
+        return self._generations().latest(self.access, inform, is_for_time).url
+
+    def before(self, location: str) -> list[str]:
+        found = NAME.fullmatch(location.rstrip('/').rpartition('/')[2])
+        if found is None or found[1] == '1':
+            return []
+        with suppress(BucketRefused, ValueError):   # the credentials may reach only this generation
+            return [generation.url for generation in self._generations().written
+                    if generation.number < int(found[1])]
+        return []
+
+    def other_layout(self) -> str | None:
+        with self._medium() as medium:
+            has_files = any(Name.parse(name) for name in medium.names())
+        return self.location if has_files else None
+
+    def subdirectories(self) -> list[str]:
+        with self._medium() as medium:
+            return list(medium.client.subdirectories())
+
+    def location_for(self, cluster_id: bytes) -> str:
+        return self._generations().of(cluster_id).url
+
+    def own_backup(self, admin: Connection) -> OwnBackup:
+        recovery = Recovery(admin, self._generations())
+        if recovery.own.last:
+            return OwnBackup(recovery.own.url, is_begun=True)
+        return OwnBackup(recovery.own.url, is_begun=False, awaited=recovery.awaited())
+
+    def may_continue(self, cluster_id: bytes) -> bool:
+        generations = self._generations()
+        own = generations.of(cluster_id)
+        return all(other.number <= own.number for other in generations.written)
+
+    def begin_generation(self, cluster_id: bytes) -> tuple[str, str]:
+        generations = self._generations()
+        return generations.written[-1].url, generations.next_of(cluster_id).url

@@ -1,0 +1,151 @@
+"""A directory as the place of a site.  It has the backup of one cluster, and those of the earlier
+ones in subdirectories."""
+import os
+import re
+from collections.abc import Callable
+from contextlib import suppress
+from itertools import chain, count, takewhile
+from pathlib import Path
+
+from ...backup.access import Access
+from ...backup.medium.local import LocalMedium
+from ...backup.store.errors import BackupError
+from ...backup.store.file_format import Name
+from ...cluster.ids import time_of
+from ...commands.base.connection import Connection
+from ..recovery import describe_running
+from .interface import WRITER, OwnBackup, SitePlace
+
+# These end with the beginning of a cluster id.
+EARLIER = 'earlier-%s'          # the backup of a lost cluster
+MOVING = 'moving-%s'            # the same, until it is complete
+OWN_NAME = re.compile('(earlier|moving|replaced)-[0-9a-f]{8}(\\.[0-9]+)?|lock|lost\\+found|'
+                      + WRITER)
+
+
+class SiteDirectory(SitePlace):
+
+    is_bucket = False
+
+    def __init__(self, location: str, access: Access) -> None:
+        super().__init__(location, access)
+        self._path = Path(location)
+
+    # -- reading ----------------------------------------------------------------------------------
+    def latest_cluster(self) -> str | None:
+        for location in self.latest(), *self._path.glob(MOVING % '*'):
+            with self.access.opened(str(location)) as directory:
+                directory.inspect()
+                if directory.any_file and any(name.last for name in directory.intact):
+                    return directory.any_file.cluster_id[:4].hex()
+                if directory.damaged:
+                    raise BackupError('its files are damaged')
+        return None
+
+    def latest(self, inform: Callable[[str], None] = lambda text: None,
+               is_for_time: bool = False) -> str:
+        earlier = self.earlier()
+        if not earlier:
+            return str(self._path)
+        with self.access.opened(str(self._path)) as directory:
+            directory.refresh()
+            is_used = any(branch.complete or branch.problem for branch in directory.branches)
+        return str(self._path) if is_used else earlier[-1]
+
+    def before(self, location: str) -> list[str]:
+        return list(takewhile(lambda other: Path(other) != Path(location), self.earlier()))
+
+    def earlier(self) -> list[str]:
+        """Return the backups of lost clusters, oldest first."""
+        paths = [path for path in self._path.glob(EARLIER % '*') if path.is_dir()]
+        if len(paths) > 1:
+            paths.sort(key=self._age)
+        return list(map(str, paths))
+
+    def _age(self, path: Path) -> tuple[float, int]:
+        """Return when a backup was last written, and its last tid.  The tid alone would not do: a
+        cluster that was restored to an earlier point may never have committed."""
+        last = 0
+        with suppress(BackupError, OSError):
+            last = _last_tid(path)
+            with self.access.opened(str(path)) as directory:
+                directory.inspect()
+                if directory.intact:
+                    return max(file.time for file in directory.intact.values()), last
+        return time_of(last), last
+
+    def other_layout(self) -> str | None:
+        for name in sorted(self.subdirectories(), reverse=True):
+            if not OWN_NAME.fullmatch(name):
+                with suppress(PermissionError):
+                    if any(map(Name.parse, os.listdir(self._path / name))):
+                        return str(self._path / name)
+        return None
+
+    def subdirectories(self) -> list[str]:
+        return [entry.name for entry in os.scandir(self._path) if entry.is_dir()]
+
+    # -- the backup of one cluster ----------------------------------------------------------------
+    def location_for(self, cluster_id: bytes) -> str:
+        return self.location
+
+    def own_backup(self, admin: Connection) -> OwnBackup:
+        owner = self._owner()
+        if owner in (None, describe_running(admin).cluster_id):
+            return OwnBackup(self.location, is_begun=owner is not None)
+        return OwnBackup(self.location, is_begun=False,
+                         awaited='%s has the backup of another cluster' % self.location)
+
+    def may_continue(self, cluster_id: bytes) -> bool:
+        return not self.is_foreign(cluster_id)
+
+    # -- making way for another cluster -----------------------------------------------------------
+    def begin_generation(self, cluster_id: bytes) -> tuple[str, str]:
+        with self.access.opened(self.location) as directory, directory.alone():
+            # An old copy of the volume has the id of the backup, but must not continue it.
+            return self.set_aside(cluster_id=b'') or self.latest(), self.location
+
+    def is_foreign(self, cluster_id: bytes) -> bool:
+        return self._owner() not in (None, cluster_id)
+
+    def _owner(self) -> bytes | None:
+        """Return the id of the cluster whose backup it has, if any."""
+        if not self._path.exists():
+            return None
+        with self.access.opened(str(self._path)) as directory:
+            directory.inspect()
+            return directory.any_file.cluster_id if directory.any_file else None
+
+    def is_moving(self) -> bool:
+        return any(self._path.glob(MOVING % '*'))
+
+    def set_aside(self, cluster_id: bytes) -> str | None:
+        """Move the backup of any other cluster into a subdirectory, and return that.  The directory
+        itself may be a mount point, and its parent belongs to root."""
+        is_foreign = self.is_foreign(cluster_id)
+        if is_foreign and (owner := self._owner()):
+            (self._path / (MOVING % owner[:4].hex())).mkdir(exist_ok=True)
+        for moving in self._path.glob(MOVING % '*'):
+            if is_foreign:
+                self._move_into(moving)
+            final = moving.rename(self._unused(EARLIER % moving.name.partition('-')[2]))
+            LocalMedium(str(self._path)).publish(folders=[''])
+            return str(final)
+        return None
+
+    def _unused(self, name: str) -> Path:
+        """A mirror may have brought back the files that an earlier restore has moved."""
+        names = chain([name], ('%s.%d' % (name, number) for number in count(2)))
+        return next(self._path / name for name in names if not (self._path / name).exists())
+
+    def _move_into(self, moving: Path) -> None:
+        """The files of transactions go last: while one is left, no other cluster writes here."""
+        names = [name for name in os.listdir(self._path) if not OWN_NAME.fullmatch(name)]
+        for name in sorted(names, key=lambda name: Name.parse(name) is not None):
+            (self._path / name).rename(moving / name)
+        LocalMedium(str(moving)).publish(folders=[''])
+
+
+def _last_tid(path: Path) -> int:
+    names = filter(None, map(Name.parse, os.listdir(path)))
+    return max([name.last for name in names], default=0)

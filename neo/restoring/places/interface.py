@@ -1,0 +1,91 @@
+"""What the backups of a site's successive clusters need from their place."""
+from abc import ABC, abstractmethod
+from collections.abc import Callable
+from typing import NamedTuple
+
+from ...backup.access import Access
+from ...commands.base.connection import Connection
+
+# These are inside the site's place.
+REPLACED = 'replaced-%s'        # what a new cluster had before it was restored, by its id
+WRITER = 'writer'               # a directory: which neoserver writes the backup
+
+
+class OwnBackup(NamedTuple):
+    """Where the regular backups of a cluster go."""
+    location: str
+    is_begun: bool
+    # Why the cluster must not write there before a restore: it has not the site's data.
+    awaited: str | None = None
+
+
+class SitePlace(ABC):
+    """`location` is a directory, or the URL above the generations.  The methods raise BackupError,
+    POSError or OSError if the place cannot be read."""
+
+    is_bucket: bool
+
+    def __init__(self, location: str, access: Access) -> None:
+        self.location = location
+        self.access = access
+
+    # -- reading ----------------------------------------------------------------------------------
+    @abstractmethod
+    def latest_cluster(self) -> str | None:
+        """Return how the id of the site's latest cluster begins, or None if its backups have no
+        transaction.  This writes nothing, and raises an error if the key does not fit."""
+
+    @abstractmethod
+    def latest(self, inform: Callable[[str], None] = lambda text: None,
+               is_for_time: bool = False) -> str:
+        """Return the site's latest backup: a new cluster may not have completed one yet.  Raise
+        UsageError if that is in doubt, unless the backup `is_for_time`, which decides by itself."""
+
+    @abstractmethod
+    def before(self, location: str) -> list[str]:
+        """Return the backups of the clusters before the one with this backup, oldest first."""
+
+    @abstractmethod
+    def other_layout(self) -> str | None:
+        """Return a backup that is one level away from where this place keeps them."""
+
+    @abstractmethod
+    def subdirectories(self) -> list[str]:
+        """Return the names of all folders in the place."""
+
+    # -- the backup of one cluster ----------------------------------------------------------------
+    @abstractmethod
+    def location_for(self, cluster_id: bytes) -> str:
+        """Return the backup that this cluster has, or would begin."""
+
+    @abstractmethod
+    def own_backup(self, admin: Connection) -> OwnBackup:
+        """Return that location for a running cluster, and what its data says about using it.
+        Raises NO_CLUSTER too."""
+
+    @abstractmethod
+    def may_continue(self, cluster_id: bytes) -> bool:
+        """Return whether the backups of this cluster would be the site's latest."""
+
+    def for_replaced_data(self, cluster_id: bytes) -> str:
+        """Return a location that no later restore takes for the site's backup."""
+        return '%s/%s' % (self.location, REPLACED % cluster_id[:4].hex())
+
+    # -- making way for another cluster -----------------------------------------------------------
+    @abstractmethod
+    def begin_generation(self, cluster_id: bytes) -> tuple[str, str]:
+        """Make way for a new backup, even if the latest one is of this cluster id.  Return where
+        that one then is, and the location for the new one."""
+
+    def is_foreign(self, cluster_id: bytes) -> bool:
+        """Return whether the backup of another cluster is where this one would write."""
+        return False
+
+    def is_moving(self) -> bool:
+        """Return whether a `set_aside` has not finished."""
+        return False
+
+    def set_aside(self, cluster_id: bytes) -> str | None:
+        """Move such a backup out of the way, and return where it is.  The caller keeps the writers
+        out."""
+        return None
