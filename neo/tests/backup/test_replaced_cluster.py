@@ -173,7 +173,23 @@ def test_an_append_resumes_only_on_its_own_timeline(single: Site) -> None:
 
 
 @pytest.mark.release
-def test_a_primary_of_the_previous_release_only_rolls_back(tmp_path: Path) -> None:
+def test_a_copy_of_everything_resumes_after_a_truncation(single: Site) -> None:
+    single.storage.close()
+    with closing(WorkerStorage(single.cluster.masters, 'test', **single.cluster.options)) as worker:
+        single.storage = worker
+        opened(single).truncate(PLAN, 0)
+        first = single.commit({0: b'first'})
+        single.commit({0: b'second'})
+        single.cluster.wait_running()
+        single.cluster.ask(Truncate(first))
+        cluster = opened(single)
+        assert cluster.is_restoring(PLAN.point)
+        cluster.state = cluster.state._replace(cuts=())     # NEO 2.7 does not mark its timeline
+        assert cluster.is_restoring(PLAN.point)
+
+
+@pytest.mark.release
+def test_a_primary_of_neo_2_7_only_rolls_back(tmp_path: Path) -> None:
     class Overtaken(ReplacedCluster):
         """The older master takes over just after the last check."""
 

@@ -9,8 +9,8 @@ from neo.cluster.monitoring.may_stop import stops_needing, why_not_stop
 from neo.cluster.monitoring.problems import SLOW
 from neo.cluster.table.partition_table import PartitionTable
 from neo.protocol.packets import DescribeCluster
-from neo.protocol.types import (NO_PACK, Cell, CellState, ClusterState, NodeInfo, NodeKind,
-                                NodeState, Table)
+from neo.protocol.types import (NO_PACK, Cell, CellState, ClusterState, JobProblem, NodeInfo,
+                                NodeKind, NodeState, Table)
 
 KINDS = {'M': NodeKind.MASTER, 'S': NodeKind.STORAGE, 'A': NodeKind.ADMIN, 'C': NodeKind.CLIENT}
 O = int(CellState.OUT_OF_DATE)                      # noqa: E741
@@ -126,3 +126,15 @@ def test_who_was_drained_may_be_down() -> None:
 def test_what_monitoring_is_told(status: int, why: str, options: dict[str, Any]) -> None:
     found, text = health.check(described(**options))
     assert found == status and why in text
+
+
+def test_only_a_restore_that_has_marked_the_table_is_unfinished() -> None:
+    """A restore replaces the data of an unfinished one without saving it."""
+    found = described()
+    assert not health.is_restoring(found) and not health.is_restoring(described(table=None))
+    found.table = found.table._replace(restoring=True)
+    assert health.is_restoring(found)
+    found.jobs = (JobProblem(health.BACKUP_CHECK, 'it has failed', None),)
+    assert health.is_restoring(found)
+    found.jobs = (JobProblem(health.COPY, 'a promotion has marked it', None),)
+    assert not health.is_restoring(found)

@@ -13,6 +13,7 @@ from neo.protocol.types import RefusalCause
 from neo.protocol.versions import NEO_2_8
 from neo.scripts.daemon.readiness import why_not_ready
 
+from .conversation import Conversation
 from .test_in_place import Production
 from .test_staging import Stage
 
@@ -98,3 +99,11 @@ def test_a_restore_does_not_hide_the_refusal_of_the_server() -> None:
     found = status(cluster)
     assert refused(cluster)['application'] == found.refusal.text != 'this volume is new'
     assert [problem.text for problem in found.jobs] == ['this volume is new']
+
+
+def test_the_server_refuses_before_the_cluster_runs() -> None:
+    talk = Conversation()
+    talk.node.refusal = 'this volume is new'
+    admin = talk.admin()
+    admin.say(DescribeIds())
+    assert admin.take(DescribeIds.Answer)[0].refusal == (RefusalCause.SERVER, 'this volume is new')
