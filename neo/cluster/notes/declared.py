@@ -257,7 +257,7 @@ class DeletionWait(NamedTuple):
 
 CHOSEN_POLICIES = _declare(
     'chosen policies', ChosenPolicy, LAZY,
-    if_lost='`neoctl replace-zeo` takes the policy for undecided, and applies its own default.')
+    if_lost='A move from ZEO takes the policy for undecided, and applies its own default.')
 SLOW_CLOCK = _declare(
     'slow clock', SlowClock, LAZY,
     if_lost='Tids that look older than they are can be packed early.')

@@ -5,8 +5,8 @@ from typing import Any
 
 import pytest
 
-from neo.client.core.primary_requests import Question
 from neo.client.core.holds import Snapshot
+from neo.client.core.primary_requests import Question
 from neo.cluster.ids import time_of
 from neo.cluster.monitoring import health, summary
 from neo.cluster.notes.declared import SUSPENDED_PACKS
@@ -353,5 +353,5 @@ def test_the_day_of_suspended_packs_outlasts_a_restart_of_everything() -> None:
     site.run_for(10)
     status, why = health.check(site.ctl.ask(DescribeCluster()))
     assert status == health.WARNING
-    Simulated(site)(*advised(why, 'run `neoctl resume`'), '-y')
+    Simulated(site)(*advised(why, 'checked the site, run `neoctl resume`'), '-y')
     assert not site.report()['problem'] and site.packed(10) == site.first
