@@ -54,6 +54,17 @@ def _key_option(words: list[str]) -> list[str]:
     return []
 
 
+def adapted(arguments: list[str], usage: str) -> list[str]:
+    """Return the arguments for the release whose job has this help.  Raises UsageError."""
+    if '--wait' not in usage:
+        arguments = [word for word in arguments if word != UNTIL_STOPPED]
+    for option in '--in-place', *[word.partition('=')[0] for word in arguments]:
+        if option in RECENT_OPTIONS and option not in usage:
+            raise UsageError("this machine's release of NEO cannot restore with %s: first"
+                             ' upgrade it with `neoctl deploy`' % option)
+    return arguments
+
+
 class InPlace:
 
     def __init__(self, arguments: list[str]) -> None:
@@ -62,12 +73,7 @@ class InPlace:
             raise UsageError('cannot tell where the nightly backup is: the command in %s must name'
                              ' its directory first' % service_manager().files_of(BACKUP)[-1])
         usage = call(nightly.python, '-m', BACKUP_JOB, '--help').stdout
-        if '--wait' not in usage:
-            arguments = [word for word in arguments if word != UNTIL_STOPPED]
-        for option in '--in-place', *[word.partition('=')[0] for word in arguments]:
-            if option in RECENT_OPTIONS and option not in usage:
-                raise UsageError("this machine's release of NEO cannot restore with %s: first"
-                                 ' upgrade it with `neoctl deploy`' % option)
+        arguments = adapted(arguments, usage)
         self._job = JobProcess(nightly.python, nightly.location,
                                ['--in-place', *nightly.options, *arguments])
 

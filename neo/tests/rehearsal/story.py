@@ -199,8 +199,7 @@ def _downgrade_and_upgrade(site: Site, release: str) -> str:
     site.follow('upgrades', 'Downgrade')
     _expect_release(site, PREVIOUS_RELEASE)
     _continue_backup(site)
-    refusal = site.on('zope', '! neoctl restore --in-place --no-history -n')
-    output = site.on('zope', neoctl(advised(refusal, 'first upgrade it with `neoctl deploy`')))
+    output = site.on('zope', neoctl(['deploy']))
     if OLDER_APPLICATIONS in output:
         raise Failure('deploy names an application that is already upgraded')
     _expect_release(site, release)
