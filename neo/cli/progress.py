@@ -137,12 +137,14 @@ class Progress(Line):
     """Shows how far a copy is, in bytes or in transactions, with its speed and the time left."""
     first_status_after = 0.0
     _blob_bytes = 0
+    _doing = ''
+    _position = 0
 
     def start(self, doing: str, position: int, size: int | None, in_bytes: bool,
               blobs: Blobs = NO_BLOBS) -> None:
         """Begin a step that goes from `position` to `size`, which is None if it is unknown."""
         self._doing = doing
-        self._from = position
+        self._from = self._position = position
         self._size = size
         self._in_bytes = in_bytes
         self._blobs = blobs
@@ -159,7 +161,13 @@ class Progress(Line):
         """Count these bytes as done in the next update."""
         self._blob_bytes += size
 
+    @property
+    def reached(self) -> tuple[str, int]:
+        """The present step, and the position in it."""
+        return self._doing, self._position
+
     def update(self, position: int, transactions: int) -> None:
+        self._position = position
         now = self._clock()
         if self._is_due(now):
             self.show(self._text(position, transactions, now - self._since))

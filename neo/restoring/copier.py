@@ -12,6 +12,7 @@ from ..copying.backup.blob_search import BlobSearch
 from ..copying.backup.bucket_search import BucketSearch
 from ..copying.backup.facts import facts_at
 from ..copying.backup.source import BackupSource
+from ..copying.backup.verification import Verification
 from ..copying.endpoints import Destination
 from ..copying.job import Job
 from ..copying.plan import Plan as Options
@@ -35,6 +36,7 @@ class Copier:
         self.adviser = Adviser(request, backups, commands, console)
         self._lost_stores = lost_stores
         self._successors: dict[str, str] = {}   # the newest backup, by those that it has led to
+        self._verifications: dict[str, Verification] = {}
 
     def resolution(self, location: str, request: Request) -> Resolution:
         with_earlier = request.may_need_earlier_clusters
@@ -55,6 +57,14 @@ class Copier:
                                self._lost_stores)
         return BlobSearch(self.backups.directory(location), buckets, self.options.lost_blobs,
                           self.options.standby)
+
+    def verification(self, location: str) -> Verification:
+        """It remembers what it has read, so a second plan reads only the new files."""
+        if location not in self._verifications:
+            self._verifications[location] = Verification(
+                self.backups.directory(location), self.blob_search(location),
+                self.console.progress, self.console.notify)
+        return self._verifications[location]
 
     def source(self, point: Point, blobs: BlobSearch | None = None, kept: int = 0) -> BackupSource:
         """Return the point as a source, for a target that has it up to the transaction `kept`."""

@@ -4,32 +4,41 @@ import shlex
 import sys
 import time
 from argparse import Namespace
+from contextlib import suppress
 from dataclasses import replace
+from functools import partial
 
 from transaction.interfaces import TransientError
 from ZODB.POSException import POSError
 
 from ..backup.access import Access
 from ..backup.source.connector import Connector
+from ..backup.source.source import State
 from ..cli.console import Console, Stop
 from ..cli.identity import portrait
 from ..cli.job_pipe import NeedsOperator, ask
 from ..cli.progress import Progress
+from ..client.exception import ClusterUnavailable, StorageClosed
 from ..cluster.formatting import printable
 from ..cluster.ids import tid_text
 from ..commands.base.connection import connection_by_file, settings_by_file
 from ..configuration.client_options import complete_client, connection_settings, credentials
 from ..configuration.conf_syntax import UsageError
+from ..copying.patience import IF_DAMAGED, SEE_LOGS, GaveUp, Patience
 from ..copying.plan import Plan as CopyOptions
 from ..history.errors import Interrupted, MigrationError, reason
 from .advice import offer_text
 from .backups import Backups
+from .catalog import Point
 from .copier import Copier
 from .generations import Generations
+from .in_place.cluster_checks import is_corrupt
 from .in_place.steps import InPlaceRestore, Site
 from .new_cluster import NewCluster
+from .outage import wait_for_cluster
 from .overview import listing
 from .procedure import Plan, execute, plan
+from .recovery import NO_CLUSTER
 from .resolve import Offer, Request
 
 
@@ -51,8 +60,8 @@ class RestoreDialog:
 
         self._console = Console('neobackup', Progress(sys.stderr), Stop(), self.show, self.show,
                                 self._unavailable, _refuse)
-        self._backups = Backups(Access(options.encryption_key), self._console,
-                                state=self._connect.state)
+        self._patience = Patience(self._console.progress)
+        self._backups = Backups(Access(options.encryption_key), self._console, state=self._state)
         self._copier = Copier(
             Request(options.at, options.branch),
             CopyOptions(history=not options.no_history, lost_blobs=options.lost_blobs),
@@ -60,6 +69,11 @@ class RestoreDialog:
 
     def close(self) -> None:
         self._backups.close()
+
+    def _state(self) -> State | None:
+        with suppress(StorageClosed):   # between two attempts
+            return self._connect.state()
+        return None
 
     def run(self) -> None:
         if self._options.in_place:
@@ -71,18 +85,46 @@ class RestoreDialog:
     def _site(self) -> Site:
         return Site(self._location, self._admin, self._connect, self._has_other_site)
 
-    def _in_place(self) -> None:
+    def _new_attempt(self, point: Point | None = None) -> InPlaceRestore:
         options = self._options
-        restore = InPlaceRestore(self._site(), self._copier, options.source, options.wait)
+        self._patience = Patience(self._console.progress)
+        return InPlaceRestore(self._site(), self._copier, options.source, options.wait, point)
+
+    def _in_place(self) -> None:
+        restore = self._new_attempt()
         if self._options.dry_run:
             restore.preview()
-        else:
-            # An empty question only shows that neoctl is still there.  Otherwise, Ctrl-C would
-            # leave this job waiting, and its machine locked.
-            restore.run(self._ask_for_consent, check_wanted=lambda: ask([]))
+            return
+        try:
+            self._run(restore)
+        except GaveUp as error:
+            raise UsageError('the restore has not finished, because %s. %s. %s'
+                             % (error, SEE_LOGS, self._if_damaged(restore.begun))) from error
+        except UsageError as error:
+            if not (restore.begun and self._is_corrupt()):
+                raise
+            raise UsageError('%s. A storage reports damage. %s'
+                             % (error, self._if_damaged(restore.begun))) from error
+
+    def _run(self, restore: InPlaceRestore) -> None:
+        # An empty question only shows that neoctl is still there.  Otherwise, Ctrl-C would
+        # leave this job waiting, and its machine locked.
+        restore.run(self._ask_for_consent, check_wanted=lambda: ask([]))
 
     def _ask_for_consent(self, plan: Plan) -> None:
         ask(['\n'.join(plan.risks), portrait(self._admin.describe())])
+
+    def _is_corrupt(self) -> bool:
+        with suppress(*NO_CLUSTER):
+            return is_corrupt(self._admin.describe())
+        return False
+
+    def _if_damaged(self, begun: Plan | None) -> str:
+        """A new cluster does not know the point, and this command's backup may be a later one."""
+        if begun is None:
+            return IF_DAMAGED
+        command = self.restoring(*begun.point.name, not self._copier.options.history)
+        return '%s, and there restore with %s' % (IF_DAMAGED, command)
 
     # -- into a new cluster -----------------------------------------------------------------------
     def _into_new_cluster(self) -> None:
@@ -110,6 +152,9 @@ class RestoreDialog:
 
         try:
             report = execute(planned, lambda plan: self._check_accepted(plan, target))
+        except GaveUp as error:
+            raise UsageError('the restore of %s has not finished, because %s. Keep the applications'
+                             ' stopped. %s' % (url, error, SEE_LOGS)) from error
         except (MigrationError, POSError, TransientError, OSError) as error:
             self.show(reason(error))
             raise UsageError('the restore of %s has not finished. Keep the applications stopped,'
@@ -163,9 +208,15 @@ class RestoreDialog:
         return shlex.join([location, '--encryption-key', key_file] if key_file else [location])
 
     def _unavailable(self, error: Exception) -> None:
+        self._check_worth_waiting(error)
+        self._patience.check(error)
+        self.show('trying again: %s' % reason(error))
+        if isinstance(error, ClusterUnavailable):
+            wait_for_cluster(self._admin, partial(self._check_worth_waiting, error))
+
+    def _check_worth_waiting(self, error: Exception) -> None:
         if self._console.stop():
             raise Interrupted
-        self.show('trying again: %s' % reason(error))
 
 
 def _refuse(cluster: str, loss: str) -> None:

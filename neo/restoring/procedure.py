@@ -9,11 +9,22 @@ from dataclasses import dataclass
 from enum import Enum, auto
 from typing import NamedTuple
 
+from ..configuration.conf_syntax import UsageError
 from ..copying.backup.source import BackupSource
 from ..copying.endpoints import Destination
 from ..protocol.types import BackupPoint
 from .catalog import Point
 from .copier import Copier
+
+
+class Unchanged(UsageError):
+    """A refusal before the first change.  A caller that has changed anything itself reports only
+    `why` and `advice`."""
+
+    def __init__(self, why: str, advice: str = '') -> None:
+        super().__init__('. '.join(filter(None, [why, 'Nothing was changed', advice])))
+        self.why = why
+        self.advice = advice or 'Repeat this command'
 
 
 class Method(Enum):

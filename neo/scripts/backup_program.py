@@ -22,6 +22,7 @@ from ..cli.confirmation import Declined, guard
 from ..cli.console import Console, Stop
 from ..cli.progress import Progress
 from ..cluster.formatting import printable
+from ..copying.patience import IF_DAMAGED, SEE_LOGS, GaveUp, Patience
 from ..disk import precreate_as_owner
 from ..history.errors import Interrupted, MigrationError, reason
 from ..local import control
@@ -51,6 +52,7 @@ class BackupProgram:
         self.moved: tuple[Bucket, ...] = (options.blob_bucket,) if options.blob_bucket else ()
         self.progress = Progress(sys.stderr)
         self.stop = Stop()
+        self._patience = Patience(self.progress)
         self.console = Console('neobackup', self.progress, self.stop, self.notify, self.inform,
                                self.unavailable, partial(guard, options))
 
@@ -65,6 +67,10 @@ class BackupProgram:
                 return show_config(options)
             self._open_log()
             return work()
+        except GaveUp as error:
+            self.notify('the restore has not finished, because %s. %s. %s'
+                        % (error, SEE_LOGS, IF_DAMAGED), logging.ERROR)
+            return 1
         except (MigrationError, POSError, TransientError, LockError, OSError, ValueError,
                 Declined) as error:
             self.notify('the FileStorage is in use: ' * isinstance(error, LockError)
@@ -134,4 +140,6 @@ class BackupProgram:
     def unavailable(self, error: Exception) -> None:
         if self.stop():
             raise Interrupted
+        if self.options.restore:
+            self._patience.check(error)
         self.notify('trying again: %s' % reason(error))

@@ -1,38 +1,46 @@
 """`neoctl restore` beside a neoserver: what comes before and after the restore in place."""
 import os
+import threading
 import time
 from argparse import Namespace
 from collections.abc import Iterator
 from contextlib import closing, contextmanager, suppress
 from dataclasses import replace
+from pathlib import Path
 
 from ..cli.identity import applications_of, portrait
 from ..cli.job_pipe import ask
-from ..client.exception import NEOStorageError
+from ..client.exception import ClusterUnavailable, NEOStorageError
 from ..cluster.ids import tid_text, utc
 from ..cluster.monitoring.health import is_restoring
 from ..commands.base.locking import locked
 from ..configuration.conf_syntax import UsageError
+from ..copying.patience import GaveUp, KeepsExiting
 from ..history.errors import reason
 from ..local import control
 from ..protocol.packets import DescribeCluster
 from ..protocol.types import ClusterState, NodeKind
 from ..restoring import places
+from ..restoring.catalog import Point
 from ..restoring.dialog import RestoreDialog
-from ..restoring.in_place.cluster_checks import wait_for_applications
+from ..restoring.in_place.cluster_checks import is_corrupt, wait_for_applications
+from ..restoring.in_place.point import check_not_future
 from ..restoring.in_place.site_backup import SiteBackup
-from ..restoring.in_place.steps import Site
+from ..restoring.in_place.steps import NOT_THE_TIME, InPlaceRestore, Site, check_source
 from ..restoring.overview import listing
-from ..restoring.procedure import Plan
+from ..restoring.procedure import Plan, Unchanged
 from ..restoring.recovery import NO_CLUSTER
 from ..restoring.resolve import Offer
 from .admission import REFRESH, with_file
-from .backup_place import BackupPlace
+from .backup_place import FAILURES, BackupPlace
+from .new_files import DAMAGED, Findings
 from .own_cluster import OwnCluster
-from .volume import Volume
+from .replacement import Planner, Replacement
+from .volume import Volume, how_to_return
 from .writer import Record, Standing
 
 START = 30.0                    # seconds in which an intact cluster is running
+PROMPT = 1.0                    # seconds in which an answer comes from -y, and not from a person
 NO_BACKUP = ('this server has no backup. To restore the site here, give it the place of the backup,'
              ' and start it again. For a staging copy, ' + REFRESH)
 TAKEOVER = ('this server would continue the backup in %s, which another volume has written until'
@@ -41,6 +49,7 @@ TAKEOVER = ('this server would continue the backup in %s, which another volume h
 ORPHAN = "If its terminal is gone, end it with `sh -c 'kill %d'`, and repeat this command"
 GROWN = ('this cluster has other machines, whose copies a restore must not ignore: see "Emergencies'
          ' on several machines" in docs/growing.md')
+SEE_LOG = 'The log of the server says why. Remove that cause, and repeat this command'
 
 
 def run(options: Namespace, directory: str) -> None:
@@ -58,18 +67,53 @@ def run(options: Namespace, directory: str) -> None:
             restore.run()
 
 
+class Pause:
+    """Of the server's backup.  It lasts until this process exits, so the backup begins again only
+    after all is in place."""
+
+    def __init__(self, server: control.Control) -> None:
+        self._server = server
+        self._is_on = False
+
+    def begin(self) -> None:
+        self._server.ask(control.PAUSE, by='neoctl restore')
+        self._is_on = True
+
+    def end(self) -> None:
+        if self._is_on:
+            self._is_on = False
+            with suppress(control.ControlError):        # the next request reports that
+                self._server.ask(control.RESUME)
+
+    @contextmanager
+    def lifted(self) -> Iterator[None]:
+        """Let the backup run while a question waits, since applications may return.  Starting and
+        stopping it takes time in which the site is down, so a prompt answer does without."""
+        timer = threading.Timer(PROMPT, self.end)
+        timer.start()
+        try:
+            yield
+        finally:
+            timer.cancel()
+            timer.join()
+        self.begin()
+
+
 class ServerRestore(RestoreDialog):
 
     def __init__(self, options: Namespace, directory: str, server: control.Control,
                  backup: BackupPlace) -> None:
         super().__init__(options)
         self._directory = directory
+        self._volume = Volume(directory)
         self._server = server
+        self._pause = Pause(server)
         self._backup = backup
         self._cluster = OwnCluster(directory)
+        self._planner = Planner(self._copier, self._volume, backup.place)
         self._record: Record | None = None      # as it was when no other server was writing
         self._is_own = False
-        self._has_consent = self._is_restored = False
+        self._has_consent = self._is_restored = self._has_new_files = False
         self._neoctl = server.ask(control.DESCRIBE)['neoctl']
 
     def show(self, line: str) -> None:
@@ -85,30 +129,18 @@ class ServerRestore(RestoreDialog):
         if not self._options.dry_run:
             self._record = self._backup.check_unused(self.show)
             self._check_source_unused()
-        description = self._cluster.wait_running(START, self._is_failing)
-        if why := self._why_set_aside(description):
-            if not self._set_aside(why, description):
-                return
+        findings = self._first_findings()
         if self._options.dry_run:
-            self._in_place()
+            self._preview(findings)
             return
-        self._restore_and_claim()
+        if self._replaces_files(findings):
+            self._onto_new_files(self._agree(findings))
+        else:
+            self._onto_present_files()
         if period := self._server.ask(control.DESCRIBE)['keep_history']:
             if changed := self._cluster.set_keep_history(period, is_restored=True):
                 self.show(changed)
         self._server.ask(control.ADMIT)
-
-    def _restore_and_claim(self) -> None:
-        """A backup that cannot be written, as on a full disk, must not keep the site down."""
-        try:
-            self._in_place()
-            self._is_restored = True
-            self._claim()
-        except (OSError, NEOStorageError) as error:
-            if not self._is_restored:
-                raise
-            self.show('the site is restored, but NOT backed up: %s. Once that is solved, the status'
-                      ' says what to do' % reason(error))
 
     def _check_source_unused(self) -> None:
         """Unlike a refresh, a restore takes over the bucket of the blobs."""
@@ -119,88 +151,149 @@ class ServerRestore(RestoreDialog):
             with suppress(FileNotFoundError):
                 other.check_unused(self.show)
 
-    # -- setting the files aside ------------------------------------------------------------------
+    def _preview(self, findings: Findings) -> None:
+        if not self._replaces_files(findings):
+            self._in_place()
+            return
+        location = self._location_to_read()
+        for line in listing(self._backups, location, time.time(), True):
+            self.show(line)
+        for line in self._plan(location, findings)[1]:
+            self.show(line)
+
+    # -- which files ------------------------------------------------------------------------------
     def _is_failing(self) -> bool:
         return bool(self._server.ask(control.DESCRIBE)['is_failing'])
 
-    def _why_set_aside(self, description: DescribeCluster.Answer | None) -> str | None:
-        if self._is_failing():
-            return 'the cluster cannot run on its present files'
-        if description is None:
-            found = self._admin.describe()      # an admin node that does not answer proves nothing
-            if found.state != ClusterState.RECOVERING or found.primary is None:
-                raise UsageError('the cluster is not running: %s' % (found.reason or 'try again'))
-            return 'the cluster does not start on its present files (%s)' % found.reason
-        has_data = description.last_tid and not is_restoring(description)
-        # Saving that data, as a restore in place does, would write to the other volume's backup.
-        if has_data and not self._is_own and self._has_site():
-            return 'the backup does not belong to the data of this volume'
-        if is_restoring(description) and self._was_backup_continued():
-            return 'another volume has continued the backup since the unfinished restore began'
-        return None
+    def _first_findings(self) -> Findings:
+        description = self._cluster.wait_running(START, self._is_failing)
+        findings = self._findings(description)
+        if description or findings.is_failing:
+            return findings
+        found = self._admin.describe()          # an admin node that does not answer proves nothing
+        if found.state != ClusterState.RECOVERING or found.primary is None:
+            raise UsageError('the cluster is not running: %s' % (found.reason or 'try again'))
+        return replace(findings, awaits=found.reason)
+
+    def _findings(self, description: DescribeCluster.Answer | None) -> Findings:
+        findings = Findings(is_failing=self._is_failing(), is_damaged=self._volume.is_damaged)
+        if description:
+            is_unfinished = is_restoring(description)
+            findings = replace(findings, is_restoring=is_unfinished,
+                               has_data=bool(description.last_tid) and not is_unfinished,
+                               is_damaged=findings.is_damaged or is_corrupt(description))
+        if self._is_own:
+            return findings
+        has_stake = findings.has_data or findings.is_damaged    # otherwise, spare the listing
+        return replace(findings, is_foreign=has_stake and self._has_site(),
+                       was_continued=self._was_backup_continued())
 
     def _was_backup_continued(self) -> bool:
-        """A restore resumes towards the point that was the latest when it began."""
-        if self._is_own or self._record is None:
-            return False
-        return self._record.token != Volume(self._directory).restore_token()
+        return self._record is not None and self._record.token != self._volume.restore_token()
 
     def _has_site(self) -> bool:
         return self._backup.backups.latest_cluster() is not None
 
-    def _set_aside(self, why: str, description: DescribeCluster.Answer | None) -> bool:
-        """Return whether the restore continues."""
-        with suppress(*NO_CLUSTER):
-            description = description or self._admin.describe()
-        if not self._server.ask(control.DESCRIBE)['is_alone'] or _has_other_nodes(description):
-            raise UsageError('%s, but %s' % (why, GROWN))
-        if Volume(self._directory).is_full:
-            raise UsageError('the disk of %s is full, so the files may well be intact. First free'
-                             ' some space there, or enlarge it' % self._directory)
-        backups = SiteBackup(self._backup.place, self._copier, self._admin, self._connect)
-        location = self._options.source or backups.latest()
-        chosen = self._copier.choose(location)
-        point = chosen.point if isinstance(chosen, Offer) else chosen
-        name = point.branch.files[-1].cluster
-        if name != self._connect.cluster:
-            raise UsageError('%s is a backup of cluster %s, and this is cluster %s'
-                             % (location, name, self._connect.cluster))
-        text = ('%s. Its files would be set aside in %s, and a new cluster would be restored to %s'
-                % (why, self._directory, tid_text(point.tid)))
-        if self._options.dry_run:
-            for line in *listing(self._backups, location, time.time(), True), text:
-                self.show(line)
+    def _replaces_files(self, findings: Findings) -> bool:
+        """Raise UsageError if that is needed, and not possible."""
+        why = findings.why_replace()
+        if why is None:
             return False
-        about = portrait(description) if description and description.last_tid else ''
-        self._wait_for_applications(self._options.wait)
-        ask(['\n'.join([text, *self._takeover()]), about])
-        self._wait_for_applications(0)
-        self._backup.check_unchanged(self._record)
-        aside = self._server.ask(control.SET_ASIDE)['directory']
-        self.show('the earlier files are in %s. They may have commits that the backup lacks: delete'
-                  ' them once you have checked the site. To return to them, stop the server, and'
-                  ' put them in place of the new ones' % aside)
-        if self._cluster.wait_running(START, self._is_failing) is None:
-            raise UsageError('the new cluster is not running: see the log of the server')
-        return True
+        obstacle = self._obstacle(findings)
+        if obstacle and why != DAMAGED:         # erasing a damaged database may still work
+            raise UsageError('%s, but %s' % (why, obstacle))
+        return not obstacle
 
-    def _wait_for_applications(self, seconds: float) -> None:
-        description = None if self._is_failing() else self._cluster.wait_running(0)
-        if description and (applications := applications_of(description)):
-            if seconds:
-                self.show('stop the applications now (%s). Waiting for that'
-                          % ', '.join(applications))
-            wait_for_applications(self._admin, seconds, check_wanted=lambda: ask([]))
+    def _obstacle(self, findings: Findings) -> str | None:
+        """Return why the files have to stay where they are."""
+        description = None
+        with suppress(*NO_CLUSTER):
+            description = self._admin.describe()
+        if not self._server.ask(control.DESCRIBE)['is_alone'] or _has_other_nodes(description):
+            return GROWN
+        if self._volume.is_full and not findings.is_damaged:
+            return ('the disk of %s is full, so the files may well be intact. First free some space'
+                    ' there, or enlarge it' % self._directory)
+        try:
+            self._volume.check_movable()
+        except UsageError as error:
+            return str(error)
+        return None
 
-    # -- the restore in place ---------------------------------------------------------------------
+    # -- onto the present files -------------------------------------------------------------------
+    def _onto_present_files(self) -> None:
+        """Damage may show only now: in the backup, the comparison, the truncation or the copy."""
+        restore = self._new_attempt()
+        try:
+            self._restore_and_claim(restore)
+        except FAILURES as error:
+            if self._is_restored:
+                raise
+            findings = self._findings(self._cluster.wait_running(0))
+            if isinstance(error, KeepsExiting):
+                findings = replace(findings, is_failing=True)
+            if not (findings.is_damaged or findings.is_failing) or self._obstacle(findings):
+                if isinstance(error, GaveUp):
+                    raise self._unfinished(error) from error
+                raise
+            self.show(reason(error.__cause__ or error) if restore.begun else _why(error))
+            if restore.begun:
+                self._continue_on_new_files(restore.begun.point, findings)
+            else:
+                self._onto_new_files(self._agree(findings))
+
+    def _continue_on_new_files(self, point: Point, findings: Findings) -> None:
+        """The operator has accepted the loss of all that this point lacks."""
+        try:
+            replacement = self._planner.plan(point, findings)
+        except FAILURES as error:
+            raise self._unfinished(error) from error
+        self.show('%s, so the restore continues on new files' % findings.why_replace())
+        for risk in replacement.risks:
+            self.show(risk)
+        self._onto_new_files(replacement, can_return=False)
+
+    def _restore_and_claim(self, restore: InPlaceRestore) -> None:
+        """A backup that cannot be written, as on a full disk, must not keep the site down."""
+        try:
+            self._run(restore)
+            self._is_restored = True
+            self._claim()
+        except (OSError, NEOStorageError) as error:
+            if not self._is_restored:
+                raise
+            self.show('the site is restored, but NOT backed up: %s. Once that is solved, the status'
+                      ' says what to do' % reason(error))
+
+    def _unfinished(self, error: Exception) -> UsageError:
+        text = 'the restore has not finished: ' + _why(error)
+        if isinstance(error, GaveUp):
+            text += '. ' + SEE_LOG
+        elif isinstance(error, Unchanged):
+            text += '. ' + error.advice
+        return UsageError(text)
+
     def _site(self) -> Site:
-        return replace(super()._site(), pause_backup=self._paused, claim_backup=self._claim)
+        return replace(super()._site(), pause_backup=self._paused, claim_backup=self._claim,
+                       check_files=self._check_files)
 
     @contextmanager
     def _paused(self) -> Iterator[None]:
-        """The pause lasts until this process exits, so the backup begins after all is in place."""
-        self._server.ask(control.PAUSE)
+        self._pause.begin()
         yield
+
+    def _check_files(self) -> None:
+        is_damaged = self._volume.is_damaged or self._is_corrupt()
+        if is_damaged and not self._has_new_files and not self._obstacle(Findings(is_damaged=True)):
+            raise UsageError('the storage has met damage')
+
+    def _check_worth_waiting(self, error: Exception) -> None:
+        """The server knows more than the admin node about a storage that has exited."""
+        super()._check_worth_waiting(error)
+        if self._volume.is_damaged and not self._obstacle(Findings(is_damaged=True)):
+            raise KeepsExiting('the storage has exited, because ' + DAMAGED)
+        if isinstance(error, ClusterUnavailable) and self._is_failing():
+            raise KeepsExiting('a node exits again and again')
 
     def _claim(self) -> None:
         # Before the question, it only completes an earlier restore, and this one may still fail.
@@ -213,11 +306,135 @@ class ServerRestore(RestoreDialog):
         return [TAKEOVER % (self._backup.place, utc(self._record.written))]
 
     def _ask_for_consent(self, plan: Plan) -> None:
-        super()._ask_for_consent(replace(plan, risks=(*plan.risks, *self._takeover())))
+        if not self._has_new_files:     # otherwise, the question came before they were replaced
+            with self._pause.lifted():
+                super()._ask_for_consent(replace(plan, risks=(*plan.risks, *self._takeover())))
         self._backup.check_unchanged(self._record)
         self._has_consent = True
         if self._record:
-            Volume(self._directory).note_restore(self._record.token)
+            self._volume.note_restore(self._record.token)
+
+    # -- onto new files ---------------------------------------------------------------------------
+    def _site_backup(self) -> SiteBackup:
+        return SiteBackup(self._backup.place, self._copier, self._admin, self._connect)
+
+    def _location_to_read(self) -> str:
+        source: str | None = self._options.source
+        location = source.rstrip('/') if source else self._site_backup().latest()
+        check_source(location, self._copier, self._connect.cluster)
+        return location
+
+    def _plan(self, location: str, findings: Findings) -> tuple[Replacement, list[str]]:
+        """Return the plan, and the first lines of its question."""
+        self._backups.refresh(location)
+        check_not_future(self._copier.request, self._last_commit(location))
+        chosen = self._copier.choose(location)
+        if isinstance(chosen, Offer):
+            replacement = self._planner.plan(chosen.point, findings)
+            replacement.risks.insert(0, NOT_THE_TIME)
+        else:
+            replacement = self._planner.plan(chosen.at_last_transaction(), findings)
+        action = '%s. %s' % (findings.why_replace(), replacement.action)
+        return replacement, [action, *replacement.risks]
+
+    def _agree(self, findings: Findings) -> Replacement:
+        """Return a plan that the operator has accepted, and that still holds."""
+        self._pause.end()
+        self._plan(self._location_to_read(), findings)  # the long part, while the site may run
+        self._wait_for_applications(self._options.wait)
+        self._pause.begin()
+        description = self._running()
+        undoing = self._save(description, findings)
+        location = self._location_to_read()
+        replacement, lines = self._plan(location, findings)
+        last = self._last_commit(location)
+        if findings.has_data and last != replacement.point.last_tid:
+            lines.append('the site would lose its commits that this point lacks. The last one is '
+                         + tid_text(last))
+        if undoing:
+            lines.append('the present data is backed up, so this can be undone')
+        elif not replacement.keeps_files:
+            lines.append('THIS CANNOT BE UNDONE: the files may have commits that the backup lacks.'
+                         ' To keep them, first copy them to another disk')
+        about = portrait(description) if description and description.last_tid else ''
+        with self._pause.lifted():
+            ask(['\n'.join([*lines, *self._takeover()]), about])
+
+        self._check_still_holds(replacement, findings, location, last)
+        if undoing and undoing.tid != replacement.point.tid:
+            self.show('To undo the restore, run ' + self.restoring(*undoing.name))
+        return replacement
+
+    def _check_still_holds(self, accepted: Replacement, findings: Findings, location: str,
+                           last: int) -> None:
+        if self._planner.plan(accepted.point, findings).keeps_files != accepted.keeps_files:
+            raise Unchanged('the free space has changed meanwhile', 'Repeat this command')
+        if obstacle := self._obstacle(findings):
+            raise Unchanged(obstacle)
+        self._backup.check_unchanged(self._record)
+        self._wait_for_applications(0)
+        if self._last_commit(location) > last:
+            raise Unchanged('the site has taken commits meanwhile',
+                            'Stop the applications, and repeat this command')
+
+    def _running(self) -> DescribeCluster.Answer | None:
+        return None if self._is_failing() else self._cluster.wait_running(0)
+
+    def _last_commit(self, location: str) -> int:
+        """The storage may have exited after a commit that the backup has saved."""
+        self._backups.refresh(location)
+        description = self._running()
+        if description:
+            return int(description.last_tid)
+        branches = self._backups.directory(location).branches
+        return max([branch.last for branch in branches], default=0)
+
+    def _save(self, description: DescribeCluster.Answer | None, findings: Findings) -> Point | None:
+        """Back up as much as can be read.  Return the point that has all of the present data."""
+        if not (description and description.cluster_id and findings.has_data and self._is_own):
+            return None
+        backup = self._site_backup()
+        location = backup.place_for(description.cluster_id)
+        self.show('backing up the present data, so that the restore can be undone')
+        backup.save(location)
+        self._backups.refresh(location)
+        return self._planner.undoing(location, description.last_tid)
+
+    def _wait_for_applications(self, seconds: float) -> None:
+        description = self._running()
+        if description and (applications := applications_of(description)):
+            if seconds:
+                self.show('stop the applications now (%s). Waiting for that'
+                          % ', '.join(applications))
+            wait_for_applications(self._admin, seconds, check_wanted=lambda: ask([]))
+
+    def _onto_new_files(self, replacement: Replacement, can_return: bool = True) -> None:
+        """From here on, no refusal may claim that nothing was changed."""
+        if replacement.keeps_files:
+            aside = Path(self._server.ask(control.SET_ASIDE)['directory'])
+            where = 'the earlier files are in %s' % aside
+            if can_return:
+                where += '. They may have commits that the backup lacks. ' + how_to_return(aside)
+            self.show(where + '. Delete them once you have checked the site')
+        else:
+            self._server.ask(control.DISCARD)
+            where = 'the earlier files were deleted, because the disk had no room to keep them'
+            self.show(where)
+        self._has_new_files = True
+        self._has_consent = False
+        try:
+            if self._cluster.wait_running(START, self._is_failing) is None:
+                raise GaveUp('the new cluster is not running')
+            self._restore_and_claim(self._new_attempt(replacement.point))
+        except FAILURES as error:
+            self.show(where)
+            if isinstance(error, (GaveUp, Unchanged)):
+                raise self._unfinished(error) from error
+            raise
+
+
+def _why(error: Exception) -> str:
+    return error.why if isinstance(error, Unchanged) else reason(error)
 
 
 def _has_other_nodes(description: DescribeCluster.Answer | None) -> bool:

@@ -18,6 +18,7 @@ from ..storage.engine.interface import EngineError
 
 CONTAINER_BACKUP = '/backup'
 DATABASE = 'storage.sqlite'
+RESERVE = DATABASE + '-reserve'         # no data: it keeps some space free
 STATE = 'master.state'
 AWAITS_RESTORE = 'awaits-restore'       # an empty file: no application has been admitted yet
 ASIDE = 'set-aside-%s'          # a directory with the files of an earlier cluster
@@ -219,6 +220,7 @@ class Volume:
         make_directories(str(self.path / MOVING))
         self._mark(WAS_SET_ASIDE)
         self.await_restore()
+        (self.path / RESERVE).unlink(missing_ok=True)
         _move(self._files_of_nodes(), self.path / MOVING)
         name = self._unused_name() if keeps else DELETING
         self._rename(MOVING, name)
@@ -296,14 +298,20 @@ class Volume:
         """Return the bytes that deleting the files of the nodes would free."""
         paths = self._files_of_nodes()
         paths += [inner for path in paths if not path.is_symlink() for inner in path.rglob('*')]
-        size = 0
-        for path in paths:
-            with suppress(FileNotFoundError):   # the storage is running
-                size += path.lstat().st_blocks * BLOCK
-        return size
+        return sum(map(_size_on_disk, paths))
+
+    def size_of_reserve(self) -> int:
+        """Return the bytes that setting them aside would free."""
+        return _size_on_disk(self.path / RESERVE)
 
     def _files_of_nodes(self) -> list[Path]:
         return [path for path in self.path.iterdir() if _is_of_node(path.name)]
+
+
+def _size_on_disk(path: Path) -> int:
+    with suppress(FileNotFoundError):   # the storage may be running
+        return path.lstat().st_blocks * BLOCK
+    return 0
 
 
 def _move(paths: list[Path], directory: Path) -> None:

@@ -8,13 +8,13 @@ from ...backup.store.branches import Branch
 from ...backup.store.commits import last_commit
 from ...backup.store.directory import Directory
 from ...backup.store.errors import BackupError
-from ...cli.confirmation import UNCHANGED
 from ...client.exception import RequestRefused
 from ...cluster.table.timeline_ids import begins_restore
 from ...copying.cluster.client import ClusterClient
 from ...copying.marks import point_of
 from ...protocol.packets import BeginRestore, PlanRestore
 from ...protocol.types import BackupPoint, HoldKind, RestoredFrom, RestorePlan, Room
+from ..procedure import Unchanged
 
 CHANGED = ('cluster %s has changed meanwhile, and was not restored. Stop the applications, and'
            ' repeat this command')
@@ -40,6 +40,11 @@ class ReplacedCluster:
             raise BackupError(CHANGED % self.entries.name)
         self.state = state
         self.can_append = self._ask(PlanRestore(None)).can_append
+
+    def check_unchanged(self) -> None:
+        state = self._client.retry(self.entries.read_state)
+        if (state.history, state.last) != (self.state.history, self.state.last):
+            raise BackupError(CHANGED % self.entries.name)
 
     def _ask(self, request: PlanRestore) -> PlanRestore.Answer:
         try:
@@ -110,7 +115,7 @@ class ReplacedCluster:
         try:
             self._client.ask(BeginRestore(plan, before.history, before.last, kept, appends))
         except RequestRefused as error:
-            raise BackupError('%s: %s' % (UNCHANGED, error)) from error
+            raise Unchanged(str(error)) from error
         after = self._client.retry(self.entries.read_state)
         found = self._ask(PlanRestore(None))
         if after.history == before.history or found.plan != plan:

@@ -4,6 +4,7 @@ from collections.abc import Callable
 from contextlib import suppress
 
 from ...cli.identity import applications_of
+from ...cluster.monitoring.problems import CORRUPT, DAMAGED_INDEX
 from ...cluster.table.blob_settings import live_buckets
 from ...cluster.table.partition_table import PartitionTable
 from ...commands.base.connection import Connection
@@ -72,7 +73,15 @@ def has_intact_copies(description: DescribeCluster.Answer) -> bool:
     """A comparison cannot check this: it reads only one copy."""
     if active_table(description).corrupted:
         return False
-    return not any(node.broken or node.lacks_files for node in description.nodes)
+    return not (is_corrupt(description) or any(node.lacks_files for node in description.nodes))
+
+
+def is_corrupt(description: DescribeCluster.Answer) -> bool:
+    """Return whether a storage has met damage inside its database."""
+    kinds = {problem.kind for node in description.nodes for problem in node.problems}
+    if CORRUPT.name in kinds or DAMAGED_INDEX.name in kinds:
+        return True
+    return any(node.broken for node in description.nodes)
 
 
 def has_intact_buckets(admin: Connection, description: DescribeCluster.Answer) -> bool:

@@ -9,10 +9,16 @@ from ...configuration.conf_syntax import UsageError
 from ...protocol.types import BackupPoint, RestorePlan
 from ..catalog import Point, point_named
 from ..copier import Copier
+from ..procedure import Unchanged
 from ..resolve import Offer, Request
 from .cluster import ReplacedCluster
 
 OWN_BACKUP = 3600               # seconds for which a running site may add commits to that backup
+
+
+def check_not_future(request: Request, last_tid: int) -> None:
+    if request.at and is_future(request.at[0], last_tid):
+        raise UsageError('--at: ' + future_text(request.at[0]))
 
 
 class Chooser:
@@ -21,8 +27,6 @@ class Chooser:
     def __init__(self, location: str, copier: Copier, cluster: ReplacedCluster,
                  last_backup: Callable[[], float]) -> None:
         at, branch = copier.request
-        if at and is_future(at[0], cluster.state.last):
-            raise UsageError('--at: ' + future_text(at[0]))
         if isinstance(at, OrLatest):
             at = Time(*at)              # the next backup may have that time
         self._request = Request(at, branch)
@@ -46,8 +50,8 @@ class Chooser:
         """Return the same point, after its backup has changed."""
         found = self._named(point.name)
         if found is None:
-            raise UsageError('%s has lost the state at %s meanwhile. Nothing was changed'
-                             % (point.backup.location, tid_text(point.tid)))
+            raise Unchanged('%s has lost the state at %s meanwhile'
+                            % (point.backup.location, tid_text(point.tid)))
         if point.branch.side != found.branch.side:
             return found.on_side(point.branch.side)
         return found

@@ -16,16 +16,17 @@ from ...cluster.ids import tid_text
 from ...cluster.table.blob_settings import SCHEME
 from ...commands.base.connection import Connection
 from ...configuration.conf_syntax import UsageError
+from ...copying.patience import GaveUp
 from ...history.errors import MigrationError, reason
 from ...protocol.limits import MAX_NAME
 from ..catalog import Point, title
 from ..copier import Copier
 from ..overview import listing
-from ..procedure import Consent, Method, Plan, Undoing, execute, plan
+from ..procedure import Consent, Method, Plan, Unchanged, Undoing, execute, plan
 from ..resolve import Offer
 from . import cluster_checks
 from .cluster import ReplacedCluster
-from .point import Chooser
+from .point import Chooser, check_not_future
 from .site_backup import SiteBackup
 from .target import InPlaceTarget
 
@@ -42,24 +43,42 @@ WAITING = 'the restore is verified: stop the applications now (%s). Waiting for 
 class Site:
     """`backup` is where its regular backup goes.  If that runs continuously, it has stopped while
     the context `pause_backup()` is entered.  `claim_backup()` is called before a restored cluster
-    takes the place of an earlier one in that backup."""
+    takes the place of an earlier one in that backup.  `check_files()` raises if the cluster's
+    files are to be replaced instead of erased."""
     backup: str
     admin: Connection
     connect: Connector
     has_other_site: bool = False
     pause_backup: Callable[[], AbstractContextManager[object]] | None = None
     claim_backup: Callable[[], None] = lambda: None
+    check_files: Callable[[], None] = lambda: None
+
+
+def check_source(location: str, copier: Copier, cluster: str) -> None:
+    """Raise UsageError unless this cluster can be restored from there."""
+    if not location.startswith((SCHEME, '/')) or len(location.encode()) > MAX_NAME:
+        raise UsageError('%s is not an absolute path or a URL of up to %d bytes'
+                         % (location, MAX_NAME))
+    file = copier.backups.directory(location).any_file
+    if file and file.cluster != cluster:
+        raise UsageError('%s is a backup of cluster %s, and this is cluster %s'
+                         % (location, file.cluster, cluster))
 
 
 class InPlaceRestore:
     """It reads the backup at `source`, or else the site's latest one.  It waits up to `wait`
-    seconds for the applications to stop."""
+    seconds for the applications to stop.  `point` is one that the caller has already chosen.
+
+    `begun` is the plan, from the time when the cluster may have been changed."""
 
     _cluster: ReplacedCluster           # all of these exist once `_open` has returned
     _chooser: Chooser
     _target: InPlaceTarget
 
-    def __init__(self, site: Site, copier: Copier, source: str | None, wait: float) -> None:
+    def __init__(self, site: Site, copier: Copier, source: str | None, wait: float,
+                 point: Point | None = None) -> None:
+        self.begun: Plan | None = None
+        self._point = point
         self._site = site
         self._copier = copier
         self._source = source
@@ -99,7 +118,9 @@ class InPlaceRestore:
                 earlier = self._cluster.plan
                 self._conclude(Undoing(earlier.undo) if earlier and earlier.undo else None)
                 return
-            self._carry_out(self._final_plan(chosen, check_wanted), consent)
+            final = self._final_plan(chosen, check_wanted)
+            self._site.check_files()    # the backup or the comparison may have met damage
+            self._carry_out(final, consent)
 
     # -- opening ----------------------------------------------------------------------------------
     def _open_cluster(self) -> None:
@@ -120,13 +141,9 @@ class InPlaceRestore:
         cluster = self._cluster
         copier = self._copier
         location = self._location_to_read()
-        if not location.startswith((SCHEME, '/')) or len(location.encode()) > MAX_NAME:
-            raise UsageError('%s is not an absolute path or a URL of up to %d bytes'
-                             % (location, MAX_NAME))
-        file = copier.backups.directory(location).any_file
-        if file and file.cluster != cluster.entries.name:
-            raise UsageError('%s is a backup of cluster %s, and this is cluster %s'
-                             % (location, file.cluster, cluster.entries.name))
+        check_source(location, copier, cluster.entries.name)
+        if self._point is None:
+            check_not_future(copier.request, cluster.state.last)
         site = self._site
         self._chooser = Chooser(location, copier, cluster,
                                 partial(cluster_checks.time_of_last_backup, site.admin))
@@ -134,6 +151,8 @@ class InPlaceRestore:
                                      self._site_backup)
 
     def _location_to_read(self) -> str:
+        if self._point is not None:
+            return self._point.backup.location
         if self._source is not None:
             return self._source.rstrip('/')
         unfinished = self._cluster.plan if self._cluster.is_unfinished else None
@@ -151,6 +170,8 @@ class InPlaceRestore:
 
     # -- before the question ----------------------------------------------------------------------
     def _fix_point(self) -> Point | Offer:
+        if self._point is not None:
+            return self._chooser.again(self._point)
         chosen = self._chooser.choose()
         if isinstance(chosen, Point):
             self._say('the point to restore is ' + title(chosen.name))
@@ -218,13 +239,20 @@ class InPlaceRestore:
 
         def accept(accepted: Plan) -> None:
             consent(accepted)
+            self._cluster.check_unchanged()
+            self.begun = accepted
             # The job may not live to see the end.
             self._say_how_to_undo(accepted.undoing)
 
         try:
             report = execute(final, accept)
-        except (MigrationError, POSError, TransientError, OSError) as error:
-            if not (final.method is Method.COPY or final.copies and self._cluster.was_truncated):
+        except GaveUp:                  # the cluster may have begun to truncate
+            raise
+        except (MigrationError, POSError, TransientError, OSError, Unchanged) as error:
+            if final.method is not Method.COPY and not self._cluster.was_truncated:
+                self.begun = None
+                raise
+            if not final.copies:
                 raise
             self._copier.console.notify(reason(error))
             raise UsageError('the restore has not finished, and applications cannot connect. Repeat'

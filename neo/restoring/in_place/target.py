@@ -14,7 +14,6 @@ from ...cluster.table.incomplete import ACCEPT
 from ...commands.base.connection import Connection
 from ...commands.base.losses import COUNTED, bypassed_copy, unsaved_commits
 from ...commands.truncate import Removal
-from ...configuration.conf_syntax import UsageError
 from ...copying.backup.source import BackupSource
 from ...copying.backup.verification import Size, Verification
 from ...copying.endpoints import Destination
@@ -24,7 +23,7 @@ from ...protocol.types import BackupPoint, BlobSettings
 from .. import blob_prefix, room
 from ..catalog import Point, title
 from ..copier import Copier
-from ..procedure import Method, Plan, Undoing
+from ..procedure import Method, Plan, Unchanged, Undoing
 from ..targets import ClusterTarget
 from . import cluster_checks
 from .cluster import ReplacedCluster
@@ -55,7 +54,6 @@ class InPlaceTarget(ClusterTarget):
         self._site_backup = site_backup
         self._earlier_plan = cluster.plan       # this run replaces it
         self._common = CommonHistory(cluster, copier.console.progress, copier.console.notify)
-        self._verifications: dict[str, Verification] = {}
         self._has_intact_buckets: bool | None = None
         self._undoing_lacks_blobs = False
 
@@ -126,7 +124,7 @@ class InPlaceTarget(ClusterTarget):
         """Refuse now whatever would stop the restore after the truncation."""
         if kept and kept == point.last_tid:
             return Method.ROLL_BACK
-        verification = self._verification(point.backup.location)
+        verification = self.copier.verification(point.backup.location)
         source = self.copier.source(point, verification.blobs)
         blobs = self._blobs(source)
         blob_prefix.check_writable(blobs)
@@ -135,8 +133,8 @@ class InPlaceTarget(ClusterTarget):
             source.accept_losses(point.branch.losses(point.tid))
             method, size = self._method_that_fits(point, kept, verification, blobs, risks)
         except BackupError as error:
-            raise UsageError('nothing was changed, because the state at %s cannot be restored: %s.'
-                             ' --dry-run lists the points in time' % (tid_text(point.tid), error))
+            raise Unchanged('the state at %s cannot be restored: %s' % (tid_text(point.tid), error),
+                            '--dry-run lists the points in time') from error
 
         if gap := source.gap():
             risks.append('%s, so applications cannot connect afterwards. %s'
@@ -165,13 +163,13 @@ class InPlaceTarget(ClusterTarget):
         size = verification.state_size(branch, tid)
         of_state = self._shortage(size, blobs, erases=True)
         if of_state and not self._may_try(size, blobs, of_state, risks):
-            raise UsageError('even without its history, %s. Free some space, or enlarge the disk:'
-                             ' see docs/sizing.md. Nothing was changed' % of_state)
+            raise Unchanged('even without its history, ' + of_state,
+                            'Free some space, or enlarge the disk: see docs/sizing.md')
         if of_history:
             command = self.copier.adviser.commands.restoring(*point.name, state_only=True)
-            raise UsageError('%s. Nothing was changed. Free some space, or enlarge the disk. That'
-                             ' state needs less room without its history, which stays in the'
-                             ' backup: run %s' % (of_history, command))
+            raise Unchanged(of_history, 'Free some space, or enlarge the disk. That state needs'
+                            ' less room without its history, which stays in the backup: run '
+                            + command)
         return Method.ERASE, size
 
     def _may_try(self, size: Size, blobs: BlobSettings, shortage: str, risks: list[str]) -> bool:
@@ -196,14 +194,6 @@ class InPlaceTarget(ClusterTarget):
     def _is_new(self) -> bool:
         """Return whether the cluster will begin a backup of its own."""
         return self._site_backup.is_foreign(self._cluster.state.cluster_id)
-
-    def _verification(self, location: str) -> Verification:
-        if location not in self._verifications:
-            console = self.copier.console
-            self._verifications[location] = Verification(
-                self.copier.backups.directory(location), self.copier.blob_search(location),
-                console.progress, console.notify)
-        return self._verifications[location]
 
     def _blobs(self, source: BackupSource) -> BlobSettings:
         """Return the cluster's own, unless it is new, and takes over the prefix of the lost one."""
@@ -236,7 +226,7 @@ class InPlaceTarget(ClusterTarget):
             branch = copying.own_branch(state)
             if branch is None:
                 raise BackupError('%s lacks the last transaction' % location)
-            verification = self._verification(location)
+            verification = self.copier.verification(location)
             known = len(verification.blobs.lost)
             size = verification.verify(branch, branch.last,
                                        'verifying the backup of the present data')

@@ -156,7 +156,7 @@ def test_a_packed_point_is_restored_and_nobody_sees_a_part_of_it(site: Installat
     last_night, today = have_a_bad_day(site, packs=True)
     blob = file_of(site, b'tuesday')
     intact = damage(blob)
-    assert 'nothing was changed' in site.restore_in_place(at(last_night), status=1)
+    assert 'Nothing was changed' in site.restore_in_place(at(last_night), status=1)
     assert site.contents() == today
 
     blob.write_bytes(intact)
@@ -342,7 +342,7 @@ def test_an_unfit_backup_is_refused_or_named_before_the_erasure(site: Installati
     assert 'Use --lost-blobs' in attempt('lossy', status=1)
     assert 'lost: object 0x1' in question_in(attempt('lossy', '--lost-blobs'))
     assert 'cannot connect afterwards' in question_in(attempt('partial', '--at=0x6'))
-    assert 'nothing was changed' in attempt('damaged', '--at=0x6', status=1)
+    assert 'Nothing was changed' in attempt('damaged', '--at=0x6', status=1)
     later = attempt('lossy', '--lost-blobs', '--at=0x20')
     assert 'does not have the requested time' in question_in(later)
 
