@@ -79,7 +79,7 @@ def _become(arguments: list[str], options: dict[str, Any]) -> NoReturn:
 def _reset_after_fork(options: dict[str, Any]) -> None:
     if 'preexec_fn' in options:
         options['preexec_fn']()
-    if 'env' in options:
+    if options.get('env') is not None:
         os.environ.clear()
         os.environ.update(options['env'])
     gc.freeze()                 # inherited garbage must not close descriptors that are reused

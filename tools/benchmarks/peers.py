@@ -113,10 +113,10 @@ class Peer:
         """Return the context in which NEO's storages are started."""
         return nullcontext()
 
-    def run(self, name, *command):
+    def run(self, name, *command, env=None):
         """Start a server; what it says is kept in its folder until the end."""
         with open(os.path.join(self.dir, name + '.log'), 'wb') as log:
-            server = launch.popen(command, cwd=self.dir, stdin=subprocess.DEVNULL,
+            server = launch.popen(command, cwd=self.dir, stdin=subprocess.DEVNULL, env=env,
                                   stdout=log, stderr=log, preexec_fn=end_with_parent)
         server.name = name
         self.servers.append(server)

@@ -1,4 +1,5 @@
 """A neoserver as a peer: one storage, with its continuous backup on the same disk."""
+import os
 import shutil
 import sys
 from contextlib import closing
@@ -30,6 +31,14 @@ class NEOServer(NEO):
                        '-f', str(self._volume / 'neoserver.conf')]
         self._serve()
 
+    @property
+    def environment(self) -> dict[str, str]:
+        """The variables that it gets besides those of this process."""
+        return {}
+
+    def backup_options(self) -> list[object]:
+        return ['--backup', self.backup]
+
     def processes(self) -> list[object]:
         return list(self.servers)
 
@@ -39,13 +48,17 @@ class NEOServer(NEO):
 
     def replace_volume(self) -> None:
         """Start again with an empty one, as if the loss had been long ago."""
-        from neo.tests.server.servers import make_silent  # it needs pytest
         server = self.servers.pop()
         server.terminate()
         server.wait(STOPPED_WITHIN)
         shutil.rmtree(self._volume)
-        make_silent(self.backup)
+        self.end_silence()
         self._serve()
+
+    def end_silence(self) -> None:
+        """Spare a restore the wait for the old server."""
+        from neo.tests.server.servers import make_silent  # it needs pytest
+        make_silent(self.backup)
 
     def wait_for_backup(self) -> None:
         with closing(Storage(self.address, 'bench', read_only=True)) as storage:
@@ -59,7 +72,7 @@ class NEOServer(NEO):
     def _serve(self) -> None:
         self.run('server', sys.executable, self.root / 'neoserver', '--dir', self._volume,
                  '--cluster', 'bench', '--bind', self.address, '--http', self.host,
-                 '--backup', self.backup)
+                 *self.backup_options(), env=os.environ | self.environment)
         log = Path(self.dir, 'server.log')
         if not poll(lambda: 'S1 INFO serving' in log.read_text(), STARTED_WITHIN):
             raise BenchError('the neoserver does not start:\n' + log.read_text()[-2000:])

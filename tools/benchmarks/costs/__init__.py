@@ -1,0 +1,1 @@
+"""`tools/bench --costs`: what a neoserver takes when it is idle, and for a restore."""
