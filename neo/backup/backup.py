@@ -33,6 +33,7 @@ CHORES = 60.0                   # … the end of all chores, and their next begi
 REPAIRS = 3600.0                # … two searches for missing blobs, unless a check finds damage
 AFTER_REFUSAL = 2.0             # … a refused connection, and the next attempt
 LAST_FILE = 15.0                # seconds after a stop in which the waiting commits are saved
+SHARED_ROOM = .5                # of the free space: what `make_room` may use
 REJECTED = ('this cluster is on a rejected branch, so a restore would return other data. If it is a'
             ' clone, stop its backup job. If it has the wrong data, it needs a restore. If it has'
             ' the right data, back it up once with --make-default')
@@ -80,6 +81,7 @@ class Backup:
         self._stop_at = 0.0
         self._running_chores: Generator[None, None, None] | None = None     # of `follow`
         self.copying = Copying(directory, connect(), notify, self._should_stop, share)
+        self.copying.expires = keep is not None
         self.chores = Chores(directory, self.copying, notify, inform or notify, keep, full,
                              trusts_clock)
 
@@ -266,16 +268,34 @@ class Backup:
         yield from self.chores.run(self.copying.copy_beside)
 
     def _catch_up(self) -> State:
-        try:
-            state = self.copying.catch_up()
-        except OSError as error:
-            if error.errno not in FULL_DISK:
-                raise
-            if self._running_chores is not None:
-                self._running_chores.close()    # this removes the file that a chore is writing
-            self.chores.make_room()     # otherwise a full disk would stay full
-            state = self.copying.catch_up()
-        return state
+        """The chores come after this, so on a full disk it has to make room itself."""
+        has_failed = False
+        while True:
+            try:
+                return self.copying.catch_up()
+            except OSError as error:
+                if error.errno not in FULL_DISK:
+                    raise
+                if self._running_chores is not None:
+                    self._running_chores.close()        # this removes the file that it is writing
+                self.chores.make_room()
+                # New commits wait for a rewrite only if the removals were not enough.
+                if has_failed and not self._expire_at_once(1.0):
+                    raise
+                has_failed = True
+
+    def make_room(self) -> None:
+        """Expire all that may expire, and save nothing: others need the rest of the disk.  Raises
+        Interrupted."""
+        self._shows_progress = False
+        while self._expire_at_once(SHARED_ROOM):
+            pass
+
+    def _expire_at_once(self, share: float) -> bool:
+        """Return whether that has changed any file."""
+        before = set(self._directory.intact)
+        self._finish(self.chores.expire_at_once(share))
+        return set(self._directory.intact) != before
 
     def _record_times(self, idle: DescribeIdle.Answer | None, state: State) -> None:
         """Record the timelines, and that nothing was committed after the end of the backup.  Read

@@ -3,6 +3,7 @@ import math
 import time
 from collections.abc import Callable, Generator, Iterator
 from contextlib import suppress
+from functools import partial
 
 from ..client.exception import BrokenData, BucketRefused, NEOStorageError
 from ..history.errors import reason
@@ -17,6 +18,7 @@ from .saving.appending import Copying
 from .store.branches import Branch, not_diverged
 from .store.directory import Directory
 from .store.errors import BackupError, Damaged, LostObjects
+from .store.room import free_space
 from .verifying.losses import check_no_loss, lost_objects, predecessors, set_uncompared, uncompared
 
 AFTER_FAILURE = 6 * 3600.0      # seconds until a failed full backup or expiry is tried again
@@ -205,6 +207,21 @@ class Chores:
         except ChoreFailed as error:
             self._notify(str(error))
 
+    def expire_at_once(self, share: float) -> Generator[None, None, None]:
+        """Rewrite what has expired into this share of the free space, and remove what that
+        replaces.  This never waits for a better time, not even after a failure."""
+        retry_at = self._retry_at
+        self._retry_at = 0.0
+        try:
+            yield from self._remove(math.inf)
+            room = share * free_space(self._directory)
+            yield from self._expire(partial(consolidate, last_room=room))
+            yield from self._remove(math.inf)
+        except ChoreFailed as error:
+            self._notify(str(error))
+        finally:
+            self._retry_at = retry_at
+
     def _remove_spare_copies(self) -> None:
         for branch in self._copying.spare_copies(self._copying.read_state()):
             if self._directory.remove(branch.names):
@@ -254,5 +271,5 @@ class Chores:
         except OSError as error:
             if error.errno not in FULL_DISK:
                 raise
-            raise ChoreFailed('%s: %s to rewrite expired files. Free some space; incremental'
-                              ' backups still run' % (self._directory.path, error.strerror))
+            raise ChoreFailed('%s: %s to rewrite expired files. Free some space'
+                              % (self._directory.path, error.strerror))

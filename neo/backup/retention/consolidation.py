@@ -3,7 +3,8 @@
 A rewritten file covers the same tids as those that it replaces, and merging.py removes those.
 Rewritten and original files make a valid chain in any mix, so the work can stop after each file.
 """
-import shutil
+import errno
+import os
 from collections.abc import Callable, Generator, Iterable, Iterator
 from itertools import takewhile
 from math import inf
@@ -16,10 +17,11 @@ from ..store.branches import Branch, by_survey
 from ..store.directory import Directory
 from ..store.entries import BLOB, STARTS, STORED_BLOB, Entry
 from ..store.file_format import Erasure, Hole, Omitted, Summary
+from ..store.room import free_space
 from ..store.tasks import in_thread
 from .deadline import due_erasure, latest_erasure
-from .horizon import (Horizon, expired_branches, facts_of, find_horizon, is_due, rolling_branch,
-                      without_rejected_copies)
+from .horizon import (Horizon, consolidated, expired_branches, facts_of, find_horizon, is_due,
+                      rolling_branch, without_rejected_copies)
 from .merging import LARGE, SOME, doubled
 from .survey import Survey
 
@@ -31,9 +33,10 @@ OF_FREE_SPACE = .5              # an erasure may write so much instead
 Group = list[Summary]           # consecutive files of one branch
 
 
-def consolidate(directory: Directory, state: State, keep: float,
-                notify: Callable[[str], None]) -> Iterator[None]:
-    """Rewrite expired files of the current backup, if that is due.  Raises Damaged."""
+def consolidate(directory: Directory, state: State, keep: float, notify: Callable[[str], None],
+                last_room: float = inf) -> Iterator[None]:
+    """Rewrite expired files of the current backup, if that is due.  On a full disk, which has only
+    `last_room` bytes for that, it is due as soon as anything has expired.  Raises Damaged."""
     current = rolling_branch(directory)
     if current is None or any(name.rewrite for name, _ in doubled(directory)):
         return
@@ -44,16 +47,21 @@ def consolidate(directory: Directory, state: State, keep: float,
         return
     horizon = find_horizon(directory, current, state, keep)
     erasure = due_erasure(directory, current, horizon, state, keep)
-    if not (erasure or is_due(directory, current, horizon, state, keep)):
+    is_urgent = last_room < inf and horizon.facts.whole_from > consolidated(current)
+    if not (erasure or is_urgent or is_due(directory, current, horizon, state, keep)):
         return
     survey = Survey(directory, horizon)
     yield from survey.read()
-    groups, count = plan(survey, horizon, erasure), 0
+    groups, count = plan(survey, horizon, erasure, last_room), 0
     room = max(AT_LEAST, AT_ONCE * directory.size(survey.findings))
     if erasure:
-        room = max(room, OF_FREE_SPACE * _free_space(directory))
+        room = max(room, OF_FREE_SPACE * free_space(directory))
+    room = min(room, last_room)
     for files in groups:
-        room -= sum(survey.findings[file.name].left for file in files)
+        size = _size_after(files, survey)
+        if size > last_room and not count:
+            raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
+        room -= size
         if count and room < 0:
             if erasure:
                 directory.medium.coordination.notify(
@@ -71,18 +79,18 @@ def consolidate(directory: Directory, state: State, keep: float,
         tid_text(horizon.facts.whole_from), count, 's' * (count != 1)))
 
 
-def _free_space(directory: Directory) -> float:
-    if directory.medium.is_remote:
-        return inf
-    return shutil.disk_usage(directory.path).free
+def _size_after(files: Group, survey: Survey) -> float:
+    return sum(survey.findings[file.name].left for file in files)
 
 
-def plan(survey: Survey, horizon: Horizon, erasure: Erasure | None = None) -> list[Group]:
-    """Return the groups to rewrite, each into one file, the most rewarding first.  The file at the
-    horizon always comes last: its rewrite records that the work is done."""
+def plan(survey: Survey, horizon: Horizon, erasure: Erasure | None = None,
+         room: float = inf) -> list[Group]:
+    """Return the groups to rewrite, each into one file, the most rewarding first.  Those that
+    exceed the `room` wait for what the others free.  The file at the horizon always comes last: its
+    rewrite records that the work is done."""
     findings = survey.findings
     total = sum(found.left for found in findings.values())
-    limit = min(LARGE, max(AT_LEAST, AT_ONCE / 3 * total))
+    limit = min(LARGE, room / 2, max(AT_LEAST, AT_ONCE / 3 * total))
     groups: list[Group] = []
     left = 0.0
     for file, _ in horizon.chain:
@@ -95,8 +103,7 @@ def plan(survey: Survey, horizon: Horizon, erasure: Erasure | None = None) -> li
 
     def reward(files: Group) -> float:
         gain = sum(findings[file.name].gain for file in files)
-        size = sum(findings[file.name].left for file in files)
-        return gain / (size or 1)
+        return gain / (_size_after(files, survey) or 1)
 
     def ends_loss(files: Group) -> bool:
         return any(loss in survey.expired_losses for file in files for loss in file.losses)
@@ -111,7 +118,9 @@ def plan(survey: Survey, horizon: Horizon, erasure: Erasure | None = None) -> li
               or any(map(must_erase, files))]
     final = horizon.chain[-1][0]
     last = groups.pop() if groups and groups[-1][-1] is final else [final]
-    return [*sorted(groups, key=reward, reverse=True), last]
+    groups.sort(key=reward, reverse=True)
+    groups.sort(key=lambda files: _size_after(files, survey) > room)
+    return [*groups, last]
 
 
 def _summary(files: Group, survey: Survey, horizon: Horizon, is_last: bool) -> Summary:

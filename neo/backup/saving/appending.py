@@ -27,6 +27,7 @@ from ..store.entries import LOST, NO_DIGEST, REMOVED, STORED, STORED_BLOB, Entry
 from ..store.errors import ACCEPT_LOSS, FIND_COPY, BackupError
 from ..store.file_format import FORMAT, FORMAT_OF_2_2, LOST_METADATA, Loss, Name, Summary, Writer
 from ..store.overlap import refuse_blobs_of_cluster
+from ..store.room import check_reserve
 from ..store.sides import NEW_SIDE, Side, followed, head_of
 from ..store.tasks import in_thread
 from ..verifying.losses import set_uncompared
@@ -79,6 +80,7 @@ class Copying:
         self.completion = Completion(directory, notify)
         self._failures: dict[Reference, int] = {}       # see Downloads
         self.may_lack_blobs = False
+        self.expires = False            # then it leaves room for that
         self.makes_default = False      # the operator has decided for this cluster
         self._pace_beside = PaceBeside(share, lambda: self.source.count_commits())
         self._beside: Tip | None = None         # of the file that another thread is writing
@@ -341,6 +343,9 @@ class Copying:
             self._has_begun = True
         with self._directory.new_file(_format(state)) as writer:
             summary = self._writing(writer, tip, state, seconds, self._pace)()
+            # Only packs make the files of a full backup expire.
+            if summary and self.expires and tip.complete and state.whole_from:
+                check_reserve(self._directory, writer)
             if self._add(writer, summary):
                 return True
         return bool(summary and state.incomplete and summary.name.last == state.last)
