@@ -38,6 +38,7 @@ class BackupRequest(JobRequest):
     keep: int | None = None             # seconds; None: forever
     confirms_expiry: bool = False       # the console has to confirm what `keep` removes
     trusts_clock: bool = False
+    only_expires: bool = False          # save nothing: others need the rest of the disk
     dry_run: bool = False               # only show what `keep` would remove
     full: bool = False
     makes_default: bool = False
@@ -105,10 +106,13 @@ class BackingUp:
                         self._trusts_clock)
         with closing(backup), self._closed_on_stop(backup):
             self._prepare(directory, backup.copying)
-            if request.follow:
+            if request.follow and not request.only_expires:
                 self._follow(directory, backup)
                 return
             try:
+                if request.only_expires:
+                    backup.make_room()
+                    return
                 state = backup.run()
             except Interrupted:
                 raise BackupError('interrupted. To resume, run the same command')

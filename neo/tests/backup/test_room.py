@@ -53,8 +53,11 @@ def check_points(site: Site, editor: Editor, oldest: int) -> None:
 
 
 def make_room(site: Site) -> None:
-    with site._backup(lambda: False, keep=KEEP) as backup:
-        backup.make_room()
+    connect = Connector(site.cluster.name, site.cluster.masters, {})
+    request = BackupRequest(str(site.folder), Access(), connect, keep=KEEP, only_expires=True)
+    console = logging_console(lambda level, text: site.said.append(text))
+    console.stop.listen = lambda: None
+    request.run(console)
 
 
 def test_a_full_backup_disk_recovers_once_something_has_expired(single: Site,
