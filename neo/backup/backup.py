@@ -25,7 +25,8 @@ from .store.idle_periods import IdlePeriod
 from .verifying.report import divergence, doubt, rejection
 
 # Intervals of --follow, in seconds:
-ROUND = .5                      # between two polls of the cluster
+ROUND = .5                      # between two looks for new commits
+QUIET = 10.0                    # … two polls of a cluster that has announced nothing
 REPORT = 10.0                   # … two reports to it
 BUCKET_INTERVAL = 60            # … two files in a bucket, by default
 IDLE = 60.0                     # … two records of how long nothing was committed
@@ -209,7 +210,8 @@ class Backup:
 
     def _follow(self, interval: float) -> None:
         report_at, file_at, was_sound = 0.0, 0.0, False
-        idle_at = 0.0
+        idle_at = poll_at = 0.0
+        known = None                    # the `news` before the last catch-up
         self._report_known_fork()
         with closing(self._chores_forever()) as chores:
             while True:
@@ -220,8 +222,12 @@ class Backup:
                     self._directory.refresh()  # report only files that still exist
                 current = self._directory.current
                 idle = self.copying.source.read_idle() if began >= idle_at else None
-                if began >= file_at or current is None or current.problem:
+                news = self.copying.source.news, current and current.last
+                is_due = news != known or began >= min(poll_at, report_at, idle_at)
+                if (is_due and began >= file_at) or current is None or current.problem:
                     state = self._catch_up()
+                    known = None if state.incomplete else news  # its end is not announced
+                    poll_at = began + QUIET
                 if began >= idle_at:
                     self._record_times(idle, state)
                     idle_at = began + IDLE

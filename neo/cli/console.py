@@ -1,5 +1,6 @@
 """A job says and asks everything through a Console.  A first Ctrl-C never cuts a write short."""
 import signal
+import time
 from collections.abc import Callable
 from dataclasses import dataclass
 
@@ -12,6 +13,7 @@ class Stop:
 
     def __init__(self) -> None:
         self.asked = False
+        self.asked_at = 0.0             # by the monotonic clock
 
     def __call__(self) -> bool:
         return self.asked
@@ -21,6 +23,7 @@ class Stop:
             signal.signal(signum, self.handle)
 
     def handle(self, signum: int, frame: object) -> None:
+        self.asked_at = time.monotonic()
         self.asked = True
         signal.signal(signum, signal.SIG_DFL)
 

@@ -1,6 +1,4 @@
-"""How commands find the neoserver of a data directory, and send it requests.
-
-The health check runs every few seconds, so this module imports very little."""
+"""How commands find the neoserver of a data directory, and send it requests."""
 import json
 import os
 import socket
@@ -8,9 +6,12 @@ import struct
 from contextlib import closing
 from typing import Any
 
+from .rendezvous import CONTAINER_DIRECTORY as CONTAINER_DIRECTORY
+from .rendezvous import address_of as address_of
+from .rendezvous import default_directory as default_directory
+from .rendezvous import is_container as is_container
+
 CONF = 'neoserver.conf'         # in the data directory; neoserver writes it for the commands
-CONTAINER = 'NEO_CONTAINER'     # the image sets this variable
-CONTAINER_DIRECTORY = '/var/lib/neo'
 # The distance of each port from that of the master, as with the default ports.
 TO_STORAGE, TO_ADMIN, TO_PAGE = 10, -1, -2
 LONGEST = 1 << 16               # bytes of one message
@@ -43,16 +44,6 @@ def node_ports(master_port: int) -> list[int]:
     return [master_port, master_port + TO_STORAGE, master_port + TO_ADMIN]
 
 
-def is_container() -> bool:
-    return bool(os.environ.get(CONTAINER))
-
-
-def default_directory() -> str | None:
-    if directory := os.environ.get('NEO_DIR'):
-        return directory
-    return CONTAINER_DIRECTORY if is_container() else None
-
-
 def default_conf() -> str | None:
     """Return the file of the neoserver that the environment describes, if that has ever run."""
     directory = default_directory()
@@ -68,12 +59,6 @@ def directory_of(file: str | None) -> str | None:
         return None
     directory, name = os.path.split(os.path.realpath(file))
     return directory if name == CONF else None
-
-
-def address_of(directory: str) -> str:
-    """Return an abstract address, which needs neither disk space nor a short path."""
-    found = os.stat(directory)
-    return '\0neoserver %x %x' % (found.st_dev, found.st_ino)
 
 
 def user_of(connection: socket.socket) -> int:

@@ -36,7 +36,7 @@ def check_health(directory: str | None) -> int:
 @program('neoserver')
 def main(arguments: list[str] | None = None) -> int:
     arguments = sys.argv[1:] if arguments is None else arguments
-    if arguments == [HEALTH]:           # this runs every few seconds, so it skips the imports
+    if arguments == [HEALTH]:           # this may run every few seconds, so it skips the imports
         return check_health(control.default_directory())
     from . import server_processes
     given = server_processes.parser().parse_args(arguments)

@@ -15,6 +15,7 @@ from ..configuration.options import ADMIN, MASTER, STORAGE, Parser
 from ..local import control
 from ..local.forked import Channel
 from ..own_version import __version__
+from ..runtime.daemon.loop import Loop
 from ..runtime.network.host_addresses import reach_directly
 from ..runtime.network.listening import ListenError, listen
 from ..runtime.security.protection import ProtectionError
@@ -26,6 +27,7 @@ from ..server.volume import Volume
 from ..storage.engine.interface import is_damage
 from . import neoadmin, neomaster, neostorage
 from .arguments import keep_private
+from .daemon import metrics
 from .daemon.lifecycle import run_daemon
 
 Job = Callable[[Channel, Log], int]
@@ -119,11 +121,11 @@ class Processes:
                      *[partial(self._run_job, job) for job in jobs])
 
     def _master(self, channel: Channel) -> int:
-        def make(options: Namespace, address: tuple[str, int]) -> Any:
-            master = neomaster.make(options, address)
-            notices.attach_to_master(master, channel)
-            return master
-        return int(run_daemon(MASTER, '', self._settings.arguments(MASTER), neomaster.check, make))
+        def attach(options: Namespace, master: Any, loop: Loop) -> None:
+            metrics.listen(options, master, loop)
+            notices.attach_to_master(master, loop, channel)
+        return int(run_daemon(MASTER, '', self._settings.arguments(MASTER), neomaster.check,
+                              neomaster.make, attach))
 
     def _storage(self, channel: Channel) -> int:
         def release_memory(storage: Any) -> None:
@@ -142,12 +144,11 @@ class Processes:
                               make, readers=neostorage.readers, failed=failed))
 
     def _admin(self, channel: Channel) -> int:
-        def make(options: Namespace, address: tuple[str, int]) -> Any:
-            admin = neoadmin.make(options, address)
-            notices.attach_to_admin(admin, channel)
-            return admin
-        return int(run_daemon(ADMIN, '', self._settings.arguments(ADMIN), neoadmin.check, make,
-                              neoadmin.listen))
+        def attach(options: Namespace, admin: Any, loop: Loop) -> None:
+            neoadmin.listen(options, admin, loop)
+            notices.attach_to_admin(admin, loop, channel)
+        return int(run_daemon(ADMIN, '', self._settings.arguments(ADMIN), neoadmin.check,
+                              neoadmin.make, attach))
 
     # -- the jobs ---------------------------------------------------------------------------------
     def _run_job(self, job: Job, channel: Channel) -> int:

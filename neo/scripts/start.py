@@ -1,16 +1,14 @@
-"""The entry points of all commands.  Ctrl-C exits silently while a command is being imported."""
+"""The entry points of all commands.  Ctrl-C exits silently while a command is being imported.
+
+A container's health check begins here every few seconds, so most imports wait until they are used.
+"""
 import gc
-import logging
 import os
-import signal
 import sys
-import traceback
 from functools import partial
-from importlib import import_module
 from io import TextIOWrapper
 
 from ..platforms import exit_if_unsupported
-from ..runtime.system.output import protect_streams
 
 # These pass millions of records, which hold no cycles.
 COPYING = 'neobackup', 'neomigrate'
@@ -23,6 +21,7 @@ KEPT_HEAP = 4 << 20             # bytes
 def _use_any_streams() -> None:
     """Open /dev/null for closed standard streams, so that no socket or database takes their place.
     Escape characters that the terminal cannot encode."""
+    from ..runtime.system.output import protect_streams
     for name, mode in ('stdin', 'r'), ('stdout', 'w'), ('stderr', 'w'):
         if getattr(sys, name) is None:
             setattr(sys, name, open(os.devnull, mode))
@@ -31,9 +30,22 @@ def _use_any_streams() -> None:
     protect_streams()                   # also for a traceback, and for what is logged at exit
 
 
+def _exit_if_healthy() -> None:
+    from ..local.rendezvous import is_plainly_healthy
+    if is_plainly_healthy():
+        try:
+            os.write(1, b'healthy\n')
+        finally:
+            os._exit(0)                 # Python's own cleanup would take longer than the check
+
+
 def run(command: str) -> int:
-    _use_any_streams()
     exit_if_unsupported(command)
+    if command == 'neoserver' and sys.argv[1:] == ['--health']:
+        _exit_if_healthy()
+    import signal
+    from importlib import import_module
+    _use_any_streams()
     # If SIGINT is ignored, as in a script's background job, it stays ignored.
     heeded = signal.getsignal(signal.SIGINT) is signal.default_int_handler
     if heeded:
@@ -54,6 +66,9 @@ def run(command: str) -> int:
     except KeyboardInterrupt:           # a daemon that was still starting
         return 128 + signal.SIGINT
     except Exception:
+        import logging
+        import traceback
+
         from ..runtime.system import journal, logs
         if command not in DAEMONS and not journal.is_journal(sys.stderr):
             raise

@@ -43,6 +43,10 @@ class Program:
     def received(self) -> Message:
         return self._channel.received() if self._channel else {}
 
+    @property
+    def sockets(self) -> list[socket.socket]:
+        return [self._channel.socket] if self._channel else []
+
     def send_signal(self, number: int) -> None:
         if self.pid:                    # until it is reaped, no other process gets its pid
             os.kill(self.pid, number)

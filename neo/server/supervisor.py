@@ -26,6 +26,7 @@ from .settings import Settings
 from .volume import STATE, Volume, is_mounted
 
 TICK = .2                       # seconds between two looks at the children
+QUIET_TICK = 2.0                # … while only a signal, a report or a request can bring work
 STARTING = 5.0                  # seconds after which a slow start counts as healthy
 FROZEN = 5.0                    # a longer tick means that the container was paused
 # Seconds for a clean stop.  Docker kills a container after 10 s by default.
@@ -102,9 +103,19 @@ class Supervisor:
             elif self._stop_in_order():
                 self._log(INFO, 'stopped')
                 return self._status
-            select.select([waker, *self._listener.sockets], [], [], TICK)
+            sockets = [waker, *self._listener.sockets, *self._backup.sockets]
+            select.select(sockets, [], [], QUIET_TICK if self._is_quiet() else TICK)
             with suppress(BlockingIOError):
                 waker.recv(256)
+
+    def _is_quiet(self) -> bool:
+        """Return whether all is well, and no start, stop or wait is about to end."""
+        if self._status is not None or self._admission.refusal():
+            return False
+        if not all(node.pid and node.is_ready and not node.failures for node in self._nodes):
+            return False
+        return not any(program.is_stopping or self._now < program.due < inf
+                       for program in (*self._nodes, *self._jobs))
 
     def _listen_to_signals(self) -> socket.socket:
         """Process 1 gets only the signals that it handles."""

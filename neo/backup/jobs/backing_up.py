@@ -130,8 +130,9 @@ class BackingUp:
         done = threading.Event()
 
         def watch() -> None:
-            while not done.wait(.2):
-                if self._console.stop() and not done.wait(grace):
+            stop = self._console.stop
+            while not done.wait(GRACE):
+                if stop() and not done.wait(stop.asked_at + grace - time.monotonic()):
                     backup.close()
 
         watcher = threading.Thread(target=watch, name='neobackup stop', daemon=True)

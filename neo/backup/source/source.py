@@ -102,6 +102,13 @@ class BackupClient:
         return self._cluster.access.core.commits_heard
 
     @property
+    def news(self) -> object:
+        """Changes with each commit, table and primary that the client hears of.  This sends no
+        request."""
+        core = self._cluster.access.core
+        return core.heard, core.table, core.primary, core.phase, core.past
+
+    @property
     def masters(self) -> tuple[tuple[str, int], ...]:
         """The addresses of the masters that the client knows, also once it is closed."""
         return tuple(self._cluster.access.core.seek.masters)

@@ -30,14 +30,13 @@ class ContainedServer(NEOServer):
         return {'PYTHONPATH': str(self.root), 'NEO_DIR': str(self._volume)}
 
     def health_check(self) -> HealthCheck:
-        """Return that of the checkout's image, with this machine's paths."""
+        """Return that of the checkout's image."""
         text = (self.root / 'deploy' / 'container' / 'Containerfile').read_text()
         match = HEALTH_CHECK.search(text)
         assert match is not None
-        paths = {'neoserver': str(Path(sys.executable).with_name('neoserver')),
-                 'python3': sys.executable,
-                 '/opt/neo/health.py': str(self.root / 'neo' / 'local' / 'health.py')}
-        return HealthCheck(int(match[1]), [paths.get(word, word) for word in json.loads(match[2])])
+        program, *arguments = json.loads(match[2])
+        installed = Path(sys.executable).with_name(program)     # PYTHONPATH chooses the checkout
+        return HealthCheck(int(match[1]), [str(installed), *arguments])
 
 
 class BucketServer(ContainedServer):
