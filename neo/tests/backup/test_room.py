@@ -2,11 +2,17 @@
 import time
 from collections.abc import Iterator
 from contextlib import closing
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
+from neo.backup.access import Access
+from neo.backup.jobs.backing_up import BackupRequest
+from neo.backup.source.connector import Connector
 from neo.backup.store.room import RESERVE_SHARE
+from neo.cli.console import Stop
+from neo.server.own_requests import logging_console
 
 from ..full_disk import SmallDisk
 from .filling import DISK, KEEP, SIZE, Editor, let_expire
@@ -52,12 +58,17 @@ def check_points(site: Site, editor: Editor, oldest: int) -> None:
             assert site.restored('--at', hex(tid)) == contents
 
 
+class DeafStop(Stop):
+
+    def listen(self) -> None:
+        """Leave the signals to pytest."""
+
+
 def make_room(site: Site) -> None:
     connect = Connector(site.cluster.name, site.cluster.masters, {})
     request = BackupRequest(str(site.folder), Access(), connect, keep=KEEP, only_expires=True)
     console = logging_console(lambda level, text: site.said.append(text))
-    console.stop.listen = lambda: None
-    request.run(console)
+    request.run(replace(console, stop=DeafStop()))
 
 
 def test_a_full_backup_disk_recovers_once_something_has_expired(single: Site,
