@@ -78,7 +78,7 @@ def test_a_bypass_and_a_waiting_pack_between_releases(has_new_master: bool, tmp_
         site = Site(active.cluster, tmp_path)
         prune(site)                     # first, because the standby would hold that back
         standby.cluster.ask(START)
-        check_a_waiting_pack(active, has_new_master, site)
+        check_a_waiting_pack(active, site)
         check_maintenance_beside_a_bypass(active, has_new_master)
         ours = active.cluster.describe()
         wait_for(lambda: standby.cluster.describe().last_tid == ours.last_tid, 'the last commit')
@@ -98,7 +98,7 @@ def prune(site: Site) -> None:
     assert site.storage.internals.table().pruned
 
 
-def check_a_waiting_pack(active: Mixed, has_new_master: bool, site: Site) -> None:
+def check_a_waiting_pack(active: Mixed, site: Site) -> None:
     cluster = active.cluster
     site.commit({1: b'newer'})
     last = site.commit({1: b'newest'})
@@ -114,23 +114,17 @@ def check_a_waiting_pack(active: Mixed, has_new_master: bool, site: Site) -> Non
                 active.restart(cluster.admin, has_new_admin)
                 for is_new in False, True:
                     said = active.ctl(is_new, 'print', 'pack')
-                    names_it = has_new_master and has_new_admin and is_new
-                    assert 'waiting for' in said, said
-                    assert ('an open transaction of C' in said) == names_it, said
-            backups = {}
+                    assert 'waiting for an open transaction of C' in said, said
+            folders = []
             for is_new in False, True:
                 folder = site.directory / ('new' if is_new else 'old')
-                backup = backups[folder] = active.start('neobackup', is_new, folder,
-                                                        *address(cluster))
-                if is_new and has_new_master:
-                    assert backup.wait() == 0, backup.log()
-                else:
-                    cluster.wait_log(backup, 'starts once the running pack has finished')
+                folders.append(folder)
+                backup = active.start('neobackup', is_new, folder, *address(cluster))
+                assert backup.wait() == 0, backup.log()
         finally:
             undoing.tpc_abort(transaction)
         pack.result()
-    for site.folder, backup in backups.items():
-        assert backup.wait() == 0, backup.log()
+    for site.folder in folders:
         assert site.restored() == site.contents()
 
 
@@ -142,14 +136,10 @@ def check_maintenance_beside_a_bypass(active: Mixed, has_new_master: bool) -> No
         with swapping(sick):
             wait_for(lambda: health.bypassed(cluster.describe()), 'the bypass', NOTICED)
             said = active.ctl(not has_new_master, 'maintenance', other.name)
-            if has_new_master:
-                assert 'is still bypassed' in said
-                assert other.stop() == 0
-                editor.wait_until_prompt(30)
-                assert health.bypassed(cluster.describe())
-                other.start()
-            else:
-                assert 'ends, so commits will be slower' in said
-                wait_for(lambda: not health.bypassed(cluster.describe()), 'the end of the bypass')
+            assert 'is still bypassed' in said
+            assert other.stop() == 0
+            editor.wait_until_prompt(30)
+            assert health.bypassed(cluster.describe())
+            other.start()
         active.ctl(has_new_master, 'set', 'bypass-slow', 'false')
         wait_complete(cluster)
