@@ -11,6 +11,8 @@ from .base.command import ClusterCommand, Output, Result, Risk
 NEW_SITE = ('the data of this volume would become the site, in place of that in %s. This server'
             ' would continue that backup, whose earlier times stay restorable. If it is the backup'
             ' of production, and this is a copy, do not go on')
+NEW_BACKUP = ('a new backup would begin in %s, where the earlier one has vanished. A script that'
+              ' mirrors this place may then erase the last copy of all earlier points in time')
 
 
 class Resume(ClusterCommand):
@@ -42,7 +44,8 @@ class Resume(ClusterCommand):
                 self._check_not_empty(why, facts['place'])
             if facts['needs_decision']:
                 self.server = directory
-                self.takeover = NEW_SITE % facts['place']
+                question = NEW_BACKUP if facts.get('has_lost_backup') else NEW_SITE
+                self.takeover = question % facts['place']
 
     def _check_not_empty(self, why: str, place: str | None) -> None:
         """With -y, nobody reads a question, and an empty site would take the real one's place."""

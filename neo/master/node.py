@@ -63,7 +63,7 @@ from .serving.buckets import blob_store, deletion_requests
 from .serving.commit import handlers as commit_handlers
 from .serving.copies import handlers as copies_handlers
 from .serving.history import handlers as history_handlers
-from .serving.history import retirement
+from .serving.history import backup_requests, retirement
 from .serving.history import in_place, staging, truncation
 from .serving.parts import MasterWithServing, Serving
 from .serving.reachability import handlers as reachability_handlers
@@ -552,6 +552,6 @@ class Master(MasterWithServing):
     handlers = handler_table(
         master_handlers, site_watchers, vitals, leading_handlers, starting_handlers, commands,
         blob_store, deletion_requests, commit_handlers, copies_handlers, history_handlers,
-        retirement, resume, refused_nodes, locked_storages, admission,
+        backup_requests, retirement, resume, refused_nodes, locked_storages, admission,
         reachability_handlers, reports, settings_handlers, facts, finalize, placeholders,
         sites_handlers, seeding, staging, in_place)

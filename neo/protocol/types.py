@@ -135,6 +135,11 @@ class HoldKind(IntEnum):
     SNAPSHOT, BACKUP, STANDBY, IMPORT = range(4)
 
 
+class TurnRequest(IntEnum):
+    """What a member wants of the turn to write a backup.  INSIST takes it from another member."""
+    NONE, ASK, INSIST, RELEASE = range(4)
+
+
 class Incomplete(IntEnum):
     """Why a cluster does not have all of its data."""
     NO, EMPTIED, RESTORE, MIGRATION, FIRST_COPY, UPSTREAM, PROMOTED = range(7)
@@ -190,6 +195,7 @@ CellStateType = Enum(CellState)
 ClusterStateType = Enum(ClusterState)
 ClientKindType = Enum(ClientKind)
 HoldKindType = Enum(HoldKind)
+TurnRequestType = Enum(TurnRequest)
 IncompleteType = Enum(Incomplete)
 RefusalCauseType = Enum(RefusalCause)
 EncodingType = Enum(Encoding)
@@ -437,6 +443,10 @@ Note = Struct('Note', """Numbers and texts that a primary leaves for its success
 with the highest `term`, then `serial`, counts.""",
               name=Name, term=Term, serial=Count, numbers=List(Count, limits.NOTE_NUMBERS),
               texts=Default(List(Label, limits.NOTE_TEXTS), ()))
+WriterClaim = Struct('WriterClaim', """What a cluster knows of the writer's record in the backup of
+a `site`: it has had `token` at `beat`, and may have `next_token`.  `rival` says which record of
+another cluster it has seen since.""",
+                     site=Name, beat=Count, token=Label, next_token=Label, rival=Label)
 Staging = Struct('Staging', """The mark of a staging copy: its `source`, and the `time` at which its
 last refresh began.""", source=Label, time=Time, is_unfinished=Bool)
 RestoredFrom = Struct('RestoredFrom', """The source of a restore: a `point` in time of a `branch` in

@@ -112,6 +112,12 @@ class HoldKind(IntEnum):
     STANDBY = 2
     IMPORT = 3
 
+class TurnRequest(IntEnum):
+    NONE = 0
+    ASK = 1
+    INSIST = 2
+    RELEASE = 3
+
 class Incomplete(IntEnum):
     NO = 0
     EMPTIED = 1
@@ -172,6 +178,7 @@ CellStateType: Type
 ClusterStateType: Type
 ClientKindType: Type
 HoldKindType: Type
+TurnRequestType: Type
 IncompleteType: Type
 RefusalCauseType: Type
 EncodingType: Type
@@ -575,6 +582,13 @@ class Note(NamedTuple):
     texts: tuple[str, ...] = ...
     @staticmethod
     def of(value: Any) -> Note: ...
+
+class WriterClaim(NamedTuple):
+    site: str
+    beat: int
+    token: str
+    next_token: str
+    rival: str
 
 class Staging(NamedTuple):
     source: str

@@ -3,14 +3,14 @@ import re
 from math import inf
 
 from ..local.control import Message, is_container
+from .right_to_write import Verdict
 from .settings import Settings
 from .volume import Volume
 
 # Seconds for which a site waits for the first look at its backup.  An outage of the store must not
 # keep it down.
 FIRST_LOOK = 10.0
-# The values of `standing` in a report of the backup job.
-OWN, OUTDATED, FOREIGN = 'own', 'outdated', 'foreign'
+WITHOUT_RIGHT = Verdict.WATCH, Verdict.OUTDATED, Verdict.FOREIGN
 
 REFUSED = 'applications are refused, because '
 LOOKING = REFUSED + 'the backup in %(place)s is being looked at'
@@ -26,12 +26,19 @@ SUPERSEDED = (REFUSED + 'another volume has continued the backup in %(place)s, s
               ' there. To get the latest data here, run `neoctl restore --in-place`. To keep'
               ' the data of this volume as the site, run `neoctl resume --accept-data`. To run'
               ' it as a copy, remove the backup from its settings')
+WATCHING = (REFUSED + 'another volume has written the backup in %(place)s since this one did. This'
+            ' one has all of its transactions, and becomes the site once the other has been silent'
+            ' for a minute')
 REFRESH = ('run `neobackup --restore --refresh` on the backup of production: see "Copy production'
            ' to a laptop" in docs/replace-relstorage.md')
 STAGING = 'remove the backup from the settings of this server, and ' + REFRESH
 NOT_OWN = ('this site is NOT backed up, because it is not the writer of the backup in %(place)s.'
            ' Choose another place. If this is the real site, stop any other server, and run `neoctl'
            ' resume --accept-data`')
+VANISHED = ('this site is NOT backed up, because its backup has vanished from %(place)s. Mount its'
+            ' disk, or bring the files back from the off-site copy. To begin a new backup there,'
+            ' first put that copy out of reach of its script, and run `neoctl resume'
+            ' --accept-data`')
 NO_BACKUP = 'this site is not backed up: mount a directory at /backup, or set NEO_BACKUP'
 NO_BACKUP_OUTSIDE = 'this site is not backed up: give neoserver a --backup'
 
@@ -48,10 +55,12 @@ class Admission:
     def __init__(self, settings: Settings, volume: Volume, now: float) -> None:
         self._backup = settings.backup
         self._volume = volume
-        self._standing = ''             # until the job has reported it
+        self._verdict: Verdict | None = None    # the last one that the job has reported
         self._problem = ''              # of the job
+        self._now = now
         self._looks_until = -inf
-        self.is_outdated = False
+        # From then on it refuses nobody: a mistaken restore elsewhere must not stop production.
+        self._has_admitted = False
         if self._backup is None:
             if not volume.was_set_aside:        # otherwise, an empty site would open
                 volume.end_wait()
@@ -60,60 +69,85 @@ class Admission:
         elif settings.is_alone:         # otherwise, the other machines have the site
             volume.await_restore()
         self.awaits_restore = volume.awaits_restore
-        self.is_looking = now < self._looks_until
+        self.tick(now)
 
     def tick(self, now: float) -> None:
-        self.is_looking = now < self._looks_until
+        self._now = now
+        self._has_admitted |= self.may_back_up
 
     def report(self, message: Message) -> None:
         """Take note of what the backup job has found."""
         self._problem = message.get('problem', self._problem)
-        self._standing = message.get('standing', self._standing)
-        # A site that is serving stays up: a mistaken restore elsewhere must not stop production.
-        if message.get('standing') == OUTDATED and self.is_looking:
-            self.is_outdated = True
+        if 'verdict' in message:
+            self._verdict = Verdict[message['verdict']]
+        if message.get('awaits_cluster') and self._is_looking:
+            # The cluster's start is not the store's fault, and applications wait for it anyway.
+            self._looks_until = self._now + FIRST_LOOK
+        if message.get('is_suspect') and self._is_looking:
+            self._looks_until = inf
         is_new_site = message.get('is_free') and not self._volume.was_set_aside
         if self.awaits_restore and (is_new_site or message.get('has_site')):
             self._volume.end_wait()
             self.awaits_restore = False
-        if self._standing or self._problem:
+        if self._verdict or self._problem:
             self._looks_until = -inf
-            self.is_looking = False
 
     def admit(self) -> None:
         """A person has restored or accepted the data.  The next job looks at the backup again."""
         self._volume.end_wait()
-        self.awaits_restore = self.is_outdated = False
-        self._standing = self._problem = ''
+        self.awaits_restore = False
+        self._has_admitted = True
+        self._looks_until = -inf
+        self._verdict = None
+        self._problem = ''
 
     def begin_again(self) -> None:
         """The files of the nodes were set aside."""
         self.awaits_restore = True
-        self.is_outdated = False
+        self._has_admitted = False
+        self._looks_until = -inf
+        self._verdict = Verdict.FOREIGN
+
+    @property
+    def _is_looking(self) -> bool:
+        return self._now < self._looks_until
+
+    @property
+    def _is_held(self) -> bool:
+        return self._verdict in (Verdict.WATCH, Verdict.OUTDATED) and not self._has_admitted
 
     @property
     def may_back_up(self) -> bool:
-        return not (self.awaits_restore or self.is_outdated or self.is_looking)
+        return not (self.awaits_restore or self._is_held or self._is_looking)
+
+    @property
+    def is_writer(self) -> bool:
+        return self._verdict in (Verdict.WRITE, Verdict.TAKE_OVER)
+
+    @property
+    def was_emptied(self) -> bool:
+        """Whether the place has lost the backup."""
+        return self._verdict is Verdict.EMPTIED
 
     @property
     def needs_decision(self) -> bool:
-        return self.awaits_restore or self.is_outdated or self._standing in (OUTDATED, FOREIGN)
+        return self.awaits_restore or self._verdict in (*WITHOUT_RIGHT, Verdict.EMPTIED)
 
     @property
     def is_undecided(self) -> bool:
         """Whether it refuses applications only until the job has reported."""
-        has_report = self._standing or self._problem or self._backup is None
-        return self.is_looking or self.awaits_restore and not has_report
+        has_report = self._verdict or self._problem or self._backup is None
+        return self._is_looking or self.awaits_restore and not has_report
 
     def refusal(self) -> str:
         """Return why applications cannot connect, or ''."""
-        if self.is_outdated:
-            return self._text(SUPERSEDED)
         if self.awaits_restore and (why := self._volume.why_emptied(bool(self._backup))):
             return REFUSED + why
         if self._backup is None:
             return REFUSED + 'this server has to be restarted' if self.awaits_restore else ''
-        if self.awaits_restore and self._standing:
+        if self._is_held:
+            return self._text(WATCHING if self._verdict is Verdict.WATCH else SUPERSEDED)
+        if self.awaits_restore and self._verdict:
             return self._text(AWAITED)
         if self.awaits_restore and self._problem:
             return self._text(UNREADABLE)
@@ -125,8 +159,10 @@ class Admission:
             return NO_BACKUP if is_container() else NO_BACKUP_OUTSIDE
         if not self.may_back_up:
             return ''
-        if self._standing in (OUTDATED, FOREIGN):
+        if self._verdict in WITHOUT_RIGHT:
             return self._text(NOT_OWN)
+        if self.was_emptied:
+            return self._text(VANISHED)
         return self._problem and 'the site is not being backed up: ' + self._problem
 
     def _text(self, template: str) -> str:

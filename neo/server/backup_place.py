@@ -1,4 +1,4 @@
-"""The backup of a neoserver's site: whose it is, and how another volume takes it over."""
+"""The backup of a neoserver's site: whose it is, and how another cluster takes it over."""
 import os
 from collections.abc import Callable
 from contextlib import closing, suppress
@@ -16,8 +16,9 @@ from ..protocol.types import RestoreEnd
 from ..restoring import places
 from ..restoring.recovery import NO_CLUSTER
 from .admission import STAGING
+from .right_to_write import Record, silence_left
 from .volume import Volume, is_unmounted_backup
-from .writer import Record, Standing, Superseded, Writer, silence_left
+from .writer import Superseded, Writer, age_of
 
 FAILURES = *NO_CLUSTER, MigrationError, POSError, TransientError, OSError, ValueError
 IN_USE = ('another server is still writing the backup in %s, so this one must not continue it. If'
@@ -25,7 +26,7 @@ IN_USE = ('another server is still writing the backup in %s, so this one must no
 
 
 class InUse(BackupError):
-    """Another volume is the writer, and its server is running."""
+    """Another cluster is the writer, and its server is running."""
 
 
 class BackupPlace:
@@ -43,6 +44,10 @@ class BackupPlace:
 
     def close(self) -> None:
         self._medium.close()
+
+    def another_writer(self) -> Writer:
+        """Return one for another thread."""
+        return Writer(self._medium, str(self._volume.path))
 
     def latest_cluster(self) -> str | None:
         """Return how the id of the cluster with the latest backup begins, or None if the place has
@@ -62,29 +67,34 @@ class BackupPlace:
 
     # -- another writer ---------------------------------------------------------------------------
     def check_unused(self, say: Callable[[str], None]) -> Record | None:
-        """Return the record once no other server can be writing.  Raises InUse."""
+        """Return the record once no other cluster can be writing.  Raises InUse."""
         record = self.writer.read()
-        if self.writer.standing(record) is Standing.OWN:
+        if record is None or self.writer.is_own(record):
             return record
-        seconds = silence_left(record)
+        seconds = silence_left(age_of(record))
         if seconds:
             say('checking for %d s that no other server is writing to %s' % (seconds, self.place))
-        if not self.writer.stays(record, seconds):
-            raise InUse(IN_USE % self.place)
-        return record
+        if self.writer.stays(record, seconds):
+            return record
+        self.check_unchanged(record)
+        return self.writer.read()       # the server of this volume has taken over meanwhile
 
     def check_unchanged(self, seen: Record | None) -> None:
-        """Raise InUse if another writer has shown up since `check_unused`."""
+        """Raise InUse if another cluster has written since `check_unused`."""
         record = self.writer.read()
-        if record != seen and self.writer.standing(record) is not Standing.OWN:
+        if record != seen and not self.writer.is_own(record):
             raise InUse(IN_USE % self.place)
 
-    def claim(self, seen: Record | None) -> None:
-        """Become the writer, unless another one has shown up since `check_unused`."""
-        if self.writer.standing(self.writer.read()) is Standing.OWN:
-            return
+    def claim(self, seen: Record | None, renews: bool = False) -> None:
+        """Get the right to write, unless another cluster has written since `check_unused`.  If this
+        one has it already, it `renews` it to begin again in a place that was emptied."""
+        record = self.writer.read()
+        if self.writer.is_own(record):
+            if not renews:
+                return
+            seen = record
         try:
-            self.writer.claim(seen)
+            self.writer.take_over(seen)
         except Superseded:
             raise InUse(IN_USE % self.place) from None
 
@@ -107,13 +117,13 @@ def check_mounted(location: str) -> None:
 
 
 def check_may_write(location: str, endpoint: str, directory: str) -> None:
-    """Raise BackupError if a neoserver on another volume than `directory` writes this backup."""
+    """Raise BackupError if the neoserver of `directory` has no right to write this backup."""
     place = places.site_of(location)
     with closing(medium_at(place, endpoint)) as medium:
         writer = Writer(medium, directory)
         record = None
         with suppress(FileNotFoundError):
             record = writer.read()
-        if writer.standing(record) in (Standing.OUTDATED, Standing.FOREIGN):
+        if record is not None and not writer.is_own(record):
             raise BackupError('%s is the backup of a neoserver on another volume, so only that one'
                               ' may change it' % place)

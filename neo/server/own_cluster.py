@@ -1,21 +1,21 @@
 """The cluster of a neoserver, as its jobs see it."""
 import os
 import time
-from collections.abc import Callable
-from contextlib import suppress
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
 from math import inf
 
 from ..backup.source.source import BackupClient, State
-from ..cluster.monitoring.health import is_restoring
 from ..cluster.table.partition_table import PartitionTable
 from ..cluster.table.policies import KEEP_HISTORY, POLICIES
 from ..commands.base.connection import connection_by_file
 from ..commands.base.losses import knows_last_tid
 from ..local.control import CONF
-from ..protocol.packets import AdoptPolicies, DescribeCluster, SetPolicy
+from ..protocol.packets import AdoptPolicies, DescribeCluster, DescribeHolds, SetPolicy
+from ..protocol.types import HoldKind
 from ..restoring.recovery import NO_CLUSTER
 
-POLL = .2                       # seconds
+FIRST_POLL, POLL = .02, .2      # seconds; at a start, applications wait for the backup job
 
 
 class OwnCluster:
@@ -23,19 +23,24 @@ class OwnCluster:
     def __init__(self, directory: str) -> None:
         self.conf = os.path.join(directory, CONF)
 
-    def wait_running(self, seconds: float = inf, is_hopeless: Callable[[], bool] = lambda: False
+    def wait_running(self, seconds: float = inf, is_hopeless: Callable[[], bool] = lambda: False,
+                     on_starting: Callable[[], None] = lambda: None
                      ) -> DescribeCluster.Answer | None:
-        """Return its description, or None if it is not running in time."""
+        """Return its description, or None if it is not running in time.  `on_starting` is called
+        whenever the admin node says that it is not running yet."""
         until = time.monotonic() + seconds
         admin = connection_by_file(self.conf)
+        pause = FIRST_POLL
         while True:
             with suppress(*NO_CLUSTER):
                 description = admin.describe()
                 if knows_last_tid(description):
                     return description
+                on_starting()
             if time.monotonic() >= until or is_hopeless():
                 return None
-            time.sleep(POLL)
+            time.sleep(pause)
+            pause = min(pause * 1.2, POLL)
 
     def description(self) -> DescribeCluster.Answer:
         description = self.wait_running()
@@ -47,17 +52,20 @@ class OwnCluster:
         assert cluster_id is not None
         return cluster_id
 
-    def complete_site(self, seconds: float) -> str | None:
-        """Return how its id begins, if it runs in time, and has data that no restore is writing."""
-        description = self.wait_running(seconds)
-        if description and description.cluster_id and description.last_tid:
-            return None if is_restoring(description) else description.cluster_id[:4].hex()
-        return None
+    @contextmanager
+    def client(self, description: DescribeCluster.Answer) -> Iterator[BackupClient]:
+        with connection_by_file(self.conf).client(description, cache_size=0) as storage:
+            yield BackupClient(description.cluster, storage)
 
     def state(self) -> State:
-        description = self.description()
-        with connection_by_file(self.conf).client(description, cache_size=0) as storage:
-            return BackupClient(description.cluster, storage).read_state()
+        with self.client(self.description()) as source:
+            return source.read_state()
+
+    def reported_backups(self) -> list[str]:
+        """Return the locations of the backups that have saved any of its transactions."""
+        holders = connection_by_file(self.conf).ask(DescribeHolds()).holders
+        return [holder.name for holder in holders
+                if holder.kind == HoldKind.BACKUP and holder.copied]
 
     def set_keep_history(self, text: str, is_restored: bool = False) -> str | None:
         """Set the policy without ending a suspension, and begin one if the data `is_restored`.

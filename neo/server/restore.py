@@ -1,6 +1,5 @@
 """`neoctl restore` beside a neoserver: what comes before and after the restore in place."""
 import os
-import threading
 import time
 from argparse import Namespace
 from collections.abc import Iterator
@@ -35,12 +34,12 @@ from .admission import REFRESH, with_file
 from .backup_place import FAILURES, BackupPlace
 from .new_files import DAMAGED, Findings
 from .own_cluster import OwnCluster
+from .pause import Pause
 from .replacement import Planner, Replacement
+from .right_to_write import Record
 from .volume import Volume, how_to_return
-from .writer import Record, Standing
 
 START = 30.0                    # seconds in which an intact cluster is running
-PROMPT = 1.0                    # seconds in which an answer comes from -y, and not from a person
 NO_BACKUP = ('this server has no backup. To restore the site here, give it the place of the backup,'
              ' and start it again. For a staging copy, ' + REFRESH)
 TAKEOVER = ('this server would continue the backup in %s, which another volume has written until'
@@ -67,38 +66,6 @@ def run(options: Namespace, directory: str) -> None:
             restore.run()
 
 
-class Pause:
-    """Of the server's backup.  It lasts until this process exits, so the backup begins again only
-    after all is in place."""
-
-    def __init__(self, server: control.Control) -> None:
-        self._server = server
-        self._is_on = False
-
-    def begin(self) -> None:
-        self._server.ask(control.PAUSE, by='neoctl restore')
-        self._is_on = True
-
-    def end(self) -> None:
-        if self._is_on:
-            self._is_on = False
-            with suppress(control.ControlError):        # the next request reports that
-                self._server.ask(control.RESUME)
-
-    @contextmanager
-    def lifted(self) -> Iterator[None]:
-        """Let the backup run while a question waits, since applications may return.  Starting and
-        stopping it takes time in which the site is down, so a prompt answer does without."""
-        timer = threading.Timer(PROMPT, self.end)
-        timer.start()
-        try:
-            yield
-        finally:
-            timer.cancel()
-            timer.join()
-        self.begin()
-
-
 class ServerRestore(RestoreDialog):
 
     def __init__(self, options: Namespace, directory: str, server: control.Control,
@@ -107,7 +74,7 @@ class ServerRestore(RestoreDialog):
         self._directory = directory
         self._volume = Volume(directory)
         self._server = server
-        self._pause = Pause(server)
+        self._pause = Pause(server, backup, 'neoctl restore')
         self._backup = backup
         self._cluster = OwnCluster(directory)
         self._planner = Planner(self._copier, self._volume, backup.place)
@@ -115,6 +82,10 @@ class ServerRestore(RestoreDialog):
         self._is_own = False
         self._has_consent = self._is_restored = self._has_new_files = False
         self._neoctl = server.ask(control.DESCRIBE)['neoctl']
+
+    def close(self) -> None:
+        self._pause.close()
+        super().close()
 
     def show(self, line: str) -> None:
         super().show(with_file(line, self._neoctl))
@@ -124,11 +95,12 @@ class ServerRestore(RestoreDialog):
         return with_file(super().restoring(location, branch, tid, state_only), self._neoctl)
 
     def run(self) -> None:
-        self._record = self._backup.writer.read()
-        self._is_own = self._backup.writer.standing(self._record) is Standing.OWN
-        if not self._options.dry_run:
+        if self._options.dry_run:
+            self._record = self._backup.writer.read()
+        else:
             self._record = self._backup.check_unused(self.show)
             self._check_source_unused()
+        self._is_own = self._backup.writer.is_own(self._record)
         findings = self._first_findings()
         if self._options.dry_run:
             self._preview(findings)

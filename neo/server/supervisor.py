@@ -262,16 +262,19 @@ class Supervisor:
             if not self._stop(self._backup, self._check):
                 return
             self._start_if_due(self._accept)
-        if not self._accepting:
-            self._start_if_due(self._backup)
-        is_active = self._admission.may_back_up and not self._pausing
-        self._tell(self._backup, may_follow=is_active, is_serving=self._admission.may_back_up)
-        if is_active and not self._admission.problem() and datetime.now() >= self._check_at:
+        if self._accepting or self._pausing:
+            return
+        admission = self._admission
+        self._start_if_due(self._backup)
+        self._tell(self._backup, may_follow=admission.may_back_up)
+        is_backing_up = admission.is_writer and admission.may_back_up and not admission.problem()
+        if is_backing_up and datetime.now() >= self._check_at:
             self._start_if_due(self._check)
 
     def _end_pause(self) -> None:
         self._pausing = None
         self._is_paused = False
+        self._backup.due = 0            # the command may have solved the job's problem
 
     def _stop(self, *programs: Program) -> bool:
         """Return whether they have stopped."""
@@ -352,6 +355,7 @@ class Supervisor:
                 'why_emptied': with_file(self._volume.why_emptied(bool(backup)), self._neoctl),
                 'is_failing': any(node.is_failing(self._now)
                                   for node in (self._master, self._storage)),
+                'has_lost_backup': self._admission.was_emptied,
                 'needs_decision': self._admission.needs_decision}
 
     def _change(self, caller: Caller, request: str) -> None:

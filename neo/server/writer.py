@@ -1,73 +1,37 @@
-"""Which volume may write to a site's backup (docs/design/server.md, "Whose backup it is").
-
-Names and addresses are the same in all stacks, and a copy of a volume has the same cluster id.  So
-the writer keeps replacing a random token, first on its volume and then in the backup.  A copy soon
-has an outdated one, and the changes show that the writer is alive."""
+"""The record in a site's backup that says who writes it.  right_to_write.py has the rules."""
 import json
 import os
 import time
-from collections.abc import Callable
+import zlib
 from contextlib import suppress
-from enum import Enum, auto
 from itertools import islice
-from pathlib import Path
-from typing import NamedTuple
 
-from ..backup.medium.interface import FULL_DISK, Listed, Medium
-from ..disk import replace_file
+from ..backup.medium.interface import FULL_DISK, UNFINISHED, Listed, Medium
+from ..cluster.writer_claims import ALIVE, SERVED
+from ..protocol.limits import MAX_NAME
+from ..protocol.types import TurnRequest, WriterClaim
 from ..restoring.places.interface import WRITER
+from ..restoring.recovery import NO_CLUSTER
+from .claims import Claims
+from .right_to_write import HALF, Record, Turn, is_own, next_beat, was_writer
 
-CLAIMS = 'backup-writer.json'   # on the volume
-MOST_CLAIMS = 8                 # places that a volume remembers
-BEAT = 10.0                     # seconds between two tokens
-NEXT_BEAT = 1.5 * BEAT          # … after which a living writer has certainly changed the record
-SILENCE = 60.0                  # … after which another volume may take over: a restart takes less
-SKEW = 900.0                    # … by which the clocks may differ: S3 accepts no more
 VERSIONS = 100                  # beats under one name: Object Lock keeps each as a version
 FIRST_NAME = 10 ** 12 - 1       # the names count down, so that a listing begins with the newest
 LISTED = 100
-HALF = 16                       # characters of a token
 POLL = 1.0
 
 
-class Record(NamedTuple):
-    """What the backup says about its writer.  `site` and the count of beats outlast a takeover."""
-    site: str
-    beat: int
-    token: str                  # the first half stays the same until the next takeover
-    has_stopped: bool = False
-    written: float = 0          # by the clock of the backup's medium; it is not stored
-
-    @property
-    def age(self) -> float:
-        return max(0.0, time.time() - self.written)
-
-
-class Claim(NamedTuple):
-    """What a volume knows: the backup has had `token` at `beat`, and may have `next_token`."""
-    beat: int
-    token: str
-    next_token: str
-
-
-class Standing(Enum):
-    OWN = auto()
-    OUTDATED = auto()           # this volume has been the writer, or is a copy of the writer's
-    FOREIGN = auto()
-    UNKNOWN = auto()            # the backup has no readable record
-
-
 class Superseded(Exception):
-    """Another volume has written the record."""
+    """Another cluster has written the record, or another member has the turn."""
 
 
 class Writer:
-    """`medium` is the site's directory, or the prefix above its generations.  The methods raise the
-    errors of that medium."""
+    """`medium` is the site's directory, or the prefix above its generations.  `directory` is the
+    volume.  The methods raise the errors of that medium, and those that write also NO_CLUSTER."""
 
     def __init__(self, medium: Medium, directory: str) -> None:
         self._medium = medium
-        self._path = Path(directory, CLAIMS)
+        self.claims = Claims(directory)
 
     # -- reading ----------------------------------------------------------------------------------
     def read(self) -> Record | None:
@@ -83,90 +47,130 @@ class Writer:
     def _files(self) -> list[Listed]:
         """Return the records, newest first.  Credentials that cannot delete leave many."""
         listing = islice(self._medium.files(WRITER), LISTED)
-        return sorted(file for file in listing if file.name.rpartition('/')[2].isdecimal())
+        return sorted(filter(_is_record, listing))
 
-    def standing(self, record: Record | None) -> Standing:
-        if record is None:
-            return Standing.UNKNOWN
-        claim = self._claims().get(record.site)
-        if claim is None:
-            return Standing.FOREIGN
-        # An earlier beat is this volume's own past: the backup was brought back from a mirror.
-        is_past = record.beat < claim.beat and record.token[:HALF] == claim.token[:HALF]
-        if is_past or record.token in (claim.token, claim.next_token):
-            return Standing.OWN
-        return Standing.OUTDATED if claim.token else Standing.FOREIGN
-
-    @property
-    def has_been_writer(self) -> bool:
-        return bool(self._claims())
-
-    def stays(self, record: Record | None, seconds: float,
-              sleep: Callable[[float], object] = time.sleep) -> bool:
+    def stays(self, record: Record | None, seconds: float) -> bool:
         """Return whether the record is still the same after so many seconds."""
         until = time.monotonic() + seconds
         while self.read() == record:
             left = until - time.monotonic()
             if left <= 0:
                 return True
-            sleep(min(POLL, left))
+            time.sleep(min(POLL, left))
         return False
 
+    def key_of_turn(self, record: Record | None) -> str:
+        """Members share a turn if they see the same record.  Equal paths may be different disks."""
+        if record is None:
+            return 'place %08x' % zlib.crc32(os.fsencode(self._medium.path))
+        return record.site
+
+    def is_own(self, record: Record | None) -> bool:
+        """Return whether a member of this cluster has written the record.  Read that first: the
+        cluster notes each token before the backup gets it."""
+        if record is None:
+            return False
+        with suppress(*NO_CLUSTER):     # the volume knows too, if it has been the writer
+            self.claims.ask(record.site, TurnRequest.NONE)
+        return is_own(self.claims.of(record.site), record)
+
     # -- writing ----------------------------------------------------------------------------------
-    def claim(self, seen: Record | None) -> Record:
+    def take_over(self, seen: Record | None, request: TurnRequest = TurnRequest.INSIST) -> Record:
         """Become the writer, unless the record has changed since it was `seen`."""
+        last = seen or Record(_random(), 0, '')
+        self.claims.ask(last.site, request, waits=True)
         if self.read() != seen:
             raise Superseded
-        return self._write(seen or Record(_random(), 0, ''), has_stopped=True)
+        claim, record = next_beat(last, self.claims.of(last.site), _fresh_token(), is_takeover=True)
+        self._note(claim, request)
+        self.claims.saved.add(claim)
+        record = record._replace(has_stopped=True)
+        self._put(record, None)
+        # Only the claim of a beat says that the takeover has succeeded.
+        return self.beat(record, request, has_stopped=True)
 
-    def beat(self, last: Record, has_stopped: bool = False) -> Record:
+    def beat(self, last: Record, request: TurnRequest = TurnRequest.ASK,
+             has_stopped: bool = False) -> Record:
         """Replace the token, and return the new record.  Raises Superseded."""
-        found = self.read()
-        if found is not None and self.standing(found) is not Standing.OWN:
-            raise Superseded
+        found = self._read_own(last)
         if found is not None and found.beat >= last.beat:
             last = found
-        return self._write(last, has_stopped)
-
-    def forget_if_outdated(self) -> None:
-        """Call this once the volume serves regardless, so that its next start admits applications.
-        It may have commits by then that nobody else has."""
-        record = self.read()
-        if record and self.standing(record) is Standing.OUTDATED:
-            self.forget(record.site)
-
-    def forget(self, site: str) -> None:
-        claims = self._claims()
-        if claims.pop(site, None):
-            self._save(claims)
-
-    def _write(self, last: Record, has_stopped: bool) -> Record:
-        claims = self._claims()
-        known = claims.pop(last.site, None)
-        beat = max(last.beat, known.beat if known else 0)
-        # Only a token that this volume has made may count as its own, should the backup not change.
-        is_own = known is not None and self.standing(last) is Standing.OWN
-        token = (last.token[:HALF] if is_own else _random()) + _random()
-        if known and known.token and known.token == last.token:
-            token = known.next_token    # that write has failed, but may still arrive
-        record = Record(last.site, beat + 1, token, has_stopped)
-        claim = Claim(beat, last.token, record.token) if is_own else Claim(0, '', record.token)
+        claim, record = next_beat(last, self.claims.of(last.site), _fresh_token())
+        self._note(claim, request)
+        record = record._replace(has_stopped=has_stopped)
         try:
-            self._save({**claims, last.site: claim})
+            self.claims.saved.add(claim)
+            self._put(record, found)
         except OSError as error:
-            if error.errno not in FULL_DISK or not is_own:
+            if error.errno not in FULL_DISK:
                 raise
-            # The backup matters most now, and its time alone shows that the writer is alive.
-            record = last._replace(has_stopped=has_stopped)
-        self._put(record)
+            # The backup matters most now, or has to expire.
+            return self._touch(last._replace(has_stopped=has_stopped), found)
         return record
 
-    def _put(self, record: Record) -> None:
+    def touch(self, last: Record, has_stopped: bool = False) -> Record:
+        """Show that the writer is alive, or has stopped, while the cluster can note no token."""
+        found = self._read_own(last)
+        if found is None or found.token != last.token:
+            raise Superseded
+        return self._touch(last._replace(has_stopped=has_stopped), found)
+
+    def _touch(self, record: Record, found: Record | None) -> Record:
+        try:
+            self._put(record, found)
+        except OSError as error:
+            path = self._medium.local_path(_name_of(record))
+            if error.errno not in FULL_DISK or found is None or path is None:
+                raise
+            os.utime(path)
+            return found
+        return record
+
+    def _read_own(self, last: Record) -> Record | None:
+        found = self._read_unlisted(last) or self.read()
+        if found is not None and not is_own(self.claims.of(found.site), found):
+            raise Superseded
+        return found
+
+    def _read_unlisted(self, last: Record) -> Record | None:
+        """Return the last record if it is still there.  That spares a bucket a listing, which costs
+        ten times as much.  A takeover would have replaced it, unless that needs the next name."""
+        keeps_name = _name_of(last) == _name_of(last._replace(beat=last.beat + 2))
+        if self._medium.is_remote and keeps_name:
+            with suppress(FileNotFoundError):
+                if _parse(self._medium.get(_name_of(last)), last.written) == last:
+                    return last
+        return None
+
+    def _note(self, claim: WriterClaim, request: TurnRequest) -> None:
+        self.claims.ask(claim.site, request, claim)
+        if self.claims.turn is Turn.OTHER:
+            raise Superseded
+
+    def note_verdict(self, key: str, claim: WriterClaim) -> None:
+        self.claims.ask(key, TurnRequest.ASK, claim)
+        if self.claims.turn is Turn.OWN:
+            self.claims.saved.add(claim)
+
+    def give_up(self, record: Record | None) -> None:
+        """Let the cluster serve without this backup from now on, also after its next start."""
+        if record is None:
+            return
+        claim = self.claims.of(record.site)
+        if claim is not None and was_writer(claim):
+            lost = WriterClaim(claim.site, max(claim.beat, record.beat), SERVED, '', ALIVE)
+            self.claims.saved.add(lost)
+            self.claims.ask(claim.site, TurnRequest.NONE)
+
+    def _put(self, record: Record, found: Record | None) -> None:
         medium = self._medium
-        name = '%s/%012d' % (WRITER, FIRST_NAME - record.beat // VERSIONS)
+        name = _name_of(record)
         data = json.dumps({'site': record.site, 'beat': record.beat, 'token': record.token,
                            'stopped': record.has_stopped}).encode()
-        before = [file.name for file in islice(medium.files(WRITER), LISTED)]
+        others = set[str]()
+        if found is None or _name_of(found) != name or not medium.is_remote:
+            listing = islice(medium.files(WRITER), LISTED)
+            others = {file.name for file in listing if _is_record(file) or _is_unfinished(file)}
         if medium.is_remote:
             medium.put(name, data)
         else:
@@ -178,41 +182,42 @@ class Writer:
             finally:
                 file.discard()
         # A damaged record may seem newer than the one that replaces it.
-        if name not in before or not medium.is_remote:
-            with suppress(PermissionError):
-                for other in set(before) - {name}:
-                    medium.remove(other)
+        with suppress(PermissionError):
+            for other in others - {name}:
+                medium.remove(other)
 
-    # -- the volume -------------------------------------------------------------------------------
-    def _claims(self) -> dict[str, Claim]:
-        try:
-            found = json.loads(self._path.read_bytes())
-            return {site: Claim(int(beat), str(token), str(next_token))
-                    for site, (beat, token, next_token) in found.items()}
-        except (FileNotFoundError, ValueError, TypeError, AttributeError):
-            return {}
 
-    def _save(self, claims: dict[str, Claim]) -> None:
-        latest = dict(list(claims.items())[-MOST_CLAIMS:])
-        replace_file(self._path, json.dumps(latest).encode())
+def age_of(record: Record | None) -> float:
+    """Return the seconds since the record was written, by this machine's clock."""
+    return max(0.0, time.time() - record.written) if record else 0.0
+
+
+def _is_record(file: Listed) -> bool:
+    return file.name.rpartition('/')[2].isdecimal()
+
+
+def _is_unfinished(file: Listed) -> bool:
+    return file.name.rpartition('/')[2].startswith(UNFINISHED)
+
+
+def _name_of(record: Record) -> str:
+    return '%s/%012d' % (WRITER, FIRST_NAME - record.beat // VERSIONS)
 
 
 def _parse(data: bytes, written: float) -> Record | None:
     try:
         found = json.loads(data)
-        return Record(str(found['site']), int(found['beat']), str(found['token']),
-                      bool(found['stopped']), written)
+        record = Record(str(found['site']), int(found['beat']), str(found['token']),
+                        bool(found['stopped']), written)
     except (ValueError, TypeError, KeyError):
         return None
+    is_valid = 0 < len(record.site) <= MAX_NAME and len(record.token) <= MAX_NAME
+    return record if is_valid and 0 <= record.beat < FIRST_NAME else None
 
 
 def _random() -> str:
-    return os.urandom(8).hex()
+    return os.urandom(HALF // 2).hex()
 
 
-def silence_left(record: Record | None) -> float:
-    """Return for how many seconds the record must stay as it is before a takeover."""
-    if record is None or record.age > SKEW + SILENCE:
-        return 0
-    # Our clock may be ahead of the medium's, so the age alone proves nothing.
-    return max(SILENCE - record.age, NEXT_BEAT)
+def _fresh_token() -> str:
+    return _random() + _random()

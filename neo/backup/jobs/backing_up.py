@@ -1,7 +1,7 @@
 """Backing up a cluster, once or continuously, as the only writer."""
 import threading
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager
 from dataclasses import dataclass
 
@@ -45,6 +45,7 @@ class BackupRequest(JobRequest):
     share: float | None = None          # of the time, while applications commit; None: adaptive
     references_blobs: bool | None = None        # None: as the backup has done so far
     may_lack_blobs: bool = False
+    watch: Callable[[bool], None] | None = None         # see Directory
 
     @property
     def changes_backup(self) -> bool:
@@ -83,6 +84,7 @@ class BackingUp:
         while not console.stop():
             try:
                 directory = request.access.directory_on(self._medium)
+                directory.watch = request.watch
                 refuse_other_cluster(directory, request.connect, console)
                 refuse_any_blobs(self._medium)
                 with writing(directory.path), directory.writing():

@@ -2,7 +2,7 @@
 import time
 from array import array
 from bisect import bisect_left, bisect_right
-from collections.abc import Collection, Generator, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Generator, Iterable, Iterator, Sequence
 from contextlib import AbstractContextManager, ExitStack, closing, contextmanager, suppress
 from functools import partial
 from typing import TypeVar
@@ -57,6 +57,9 @@ class Directory:
         self.claims: set[str] = set()   # cluster ids, in hex
         self.turns = 0                  # how often another process has written: see `give_turn`
         self.identity = Identity(0, '', '')                     # set by `writing`
+        # It gets True if a backup is complete, and False if all files are gone.  It may then raise
+        # an error, so that no new file takes their place.
+        self.watch: Callable[[bool], None] | None = None
         self._stamps: dict[Name, Stamp | None] = {}     # at load
         self._listed: dict[str, Listed] = {}            # the last listing of a remote medium
         self._tids: dict[Name, tuple[int, Sequence[int]]] = {}  # how far it was read, and its tids
@@ -190,6 +193,8 @@ class Directory:
         if harmed:
             self._harmed |= harmed
             self.refresh()
+        if self.watch and (self.current or not self.branches):
+            self.watch(bool(self.branches))
 
     def _list(self) -> list[str]:
         if not self.medium.is_remote:
@@ -430,6 +435,8 @@ class Directory:
         return self.new_file(max(FORMAT_OF_2_2, *formats))
 
     def add(self, writer: Writer, summary: Summary) -> None:
+        if self.watch and self._was_emptied():
+            self.watch(False)
         if self.medium.is_remote and not self.claims:
             self.medium.put(summary.cluster_id.hex() + CLAIM)
             self.claims = {summary.cluster_id.hex()}
@@ -442,6 +449,14 @@ class Directory:
         if summary.name.after == summary.name.last:
             self.medium.put(SETTINGS, str(summary.name).encode())
         self._save_catalog(UNCATALOGED)
+        if self.watch and summary.complete:
+            self.watch(True)
+
+    def _was_emptied(self) -> bool:
+        newest = next(reversed(self.intact), None)
+        if newest is None or self.medium.exists(str(newest)):
+            return False
+        return not any(map(Name.parse, self.medium.names()))
 
     def has_had_settings(self, name: Name) -> bool:
         """Return whether this is the latest file without transactions that was written."""

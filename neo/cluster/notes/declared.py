@@ -152,6 +152,20 @@ class Failure(NamedTuple):
     time: int
 
 
+class NotedClaim(NamedTuple):
+    """A WriterClaim, and the neoserver that has made it."""
+    site: str
+    beat: int
+    token: str
+    next_token: str
+    rival: str
+    member: str
+
+
+WRITER_CLAIMS = _declare(
+    'writer claims', NotedClaim, LAZY,
+    if_lost='The member that has written the backup reports them again. Until then, no other one'
+            ' continues it; with an older note, another one does after a minute of silence.')
 BACKUP_TIMELINE = _declare(
     'backup timeline', TimelineTid, FLUSHED,
     if_lost='A last backup whose tid was used again after a truncation counts as obsolete.')

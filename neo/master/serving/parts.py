@@ -30,6 +30,7 @@ from .copies.replication import FILL, Replication
 from .copies.retiring import DroppedStorages, Retiring
 from .history.automatic_packs import AutomaticPacks
 from .history.awaited_restore import AwaitedRestore
+from .history.backup_turns import BackupTurns
 from .history.collecting import Collecting
 from .history.completeness import Completeness
 from .history.finished_restores import FinishedRestores
@@ -98,6 +99,7 @@ class Serving:
         limits = master.amounts.holds
         self.registry = Registry(master.cluster.id, tables, master.backups, master.notes, limits,
                                  self.clock.cautious_time)
+        self.backup_turns = BackupTurns(node, members, tables, master.notes, self.confirmation)
         self.holds = Holds(node, members, tables, transactions, self.clock, self.registry, limits)
         positions = Positions(node, members, tables, transactions)
         lagging = LaggingCopies(node, members, tables, self.holds, positions,

@@ -19,3 +19,14 @@ def new_server(tmp_path):
             directory = tmp_path / volume
             return Server(stack, directory, tmp_path / (directory.name + '.log'), **variables)
         yield make
+
+
+@pytest.fixture(scope='module')
+def two_volumes(tmp_path_factory):
+    """The directories of two running servers without a backup, for tests that write its record."""
+    with ExitStack() as stack:
+        folders = [tmp_path_factory.mktemp('server') for _ in range(2)]
+        servers = [Server(stack, folder / 'volume', folder / 'log').start() for folder in folders]
+        for server in servers:
+            server.edit('page')
+        yield [str(server.directory) for server in servers]

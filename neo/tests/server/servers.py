@@ -16,7 +16,7 @@ from ...client.exception import ClusterUnavailable
 from ...client.Storage import Storage
 from ...local.ports import Port
 from ...restoring.places.interface import WRITER
-from ...server.writer import SILENCE, SKEW
+from ...server.right_to_write import SILENCE, SKEW
 from ..daemons import DEADLINE, wait_for
 from ..forkserver import ROOT
 from ..needs import CLUSTER, need
@@ -35,6 +35,7 @@ class Server:
         self.variables = {'CONTAINER': 'yes', 'DIR': directory, 'HTTP': self.host,
                           'BIND': '%s:%d' % (self.host, self.port), **variables}
         self.wrapper: list[str] = []
+        self.checkout = Path(ROOT)      # of the release that it runs
         self._log = log
         self.process: subprocess.Popen[bytes] | None = None
         stack.callback(self.kill)
@@ -43,7 +44,7 @@ class Server:
     def environment(self) -> dict[str, str]:
         own = {name if name.startswith('AWS_') else 'NEO_' + name: str(value)
                for name, value in self.variables.items() if value is not None}
-        return {**os.environ, 'PYTHONPATH': str(ROOT), 'NEO_CTL_FILE': '', **own}
+        return {**os.environ, 'PYTHONPATH': str(self.checkout), 'NEO_CTL_FILE': '', **own}
 
     # -- the process ------------------------------------------------------------------------------
     def start(self) -> 'Server':

@@ -8,7 +8,7 @@ from ...local.forked import Channel
 from ...master.node import Master
 from ...scripts.server_processes import parser
 from ...server import notices, settings
-from ...server.admission import FIRST_LOOK, OUTDATED, OWN, Admission
+from ...server.admission import FIRST_LOOK, Admission
 from ...server.volume import DATABASE, Volume
 
 
@@ -39,10 +39,51 @@ def test_a_site_waits_for_the_first_look_but_not_for_a_store_that_hangs(start):
 
 def test_a_restore_elsewhere_does_not_close_a_running_site(start):
     admission = start()
-    admission.report({'standing': OWN})
-    admission.report({'standing': OUTDATED})
+    admission.report({'verdict': 'WRITE'})
+    admission.tick(1)
+    assert admission.is_writer and not admission.needs_decision
+    admission.report({'verdict': 'OUTDATED', 'is_suspect': True})
+    assert not admission.refusal() and not admission.is_writer
+    assert 'NOT backed up' in admission.problem() and admission.needs_decision
+
+
+def test_the_wait_for_the_first_look_begins_when_the_cluster_runs(start):
+    admission = start()
+    admission.tick(FIRST_LOOK - 1)
+    admission.report({'awaits_cluster': True})
+    admission.tick(2 * FIRST_LOOK - 2)
+    assert admission.refusal()
+    admission.tick(2 * FIRST_LOOK - 1)
+    admission.report({'awaits_cluster': True})
     assert not admission.refusal()
-    assert 'NOT backed up' in admission.problem()
+
+
+@pytest.mark.parametrize('report', [{'verdict': 'WAIT'}, {'problem': 'the store is down'}])
+def test_a_volume_that_another_has_followed_waits_for_the_verdict(start, report):
+    admission = start()
+    admission.report({'is_suspect': True})
+    admission.tick(2 * FIRST_LOOK)
+    assert admission.refusal()
+    admission.report(report)
+    assert not admission.refusal()
+
+
+@pytest.mark.parametrize('verdict, text', [('WATCH', 'has been silent'), ('OUTDATED', 'or a copy')])
+def test_a_refusal_lasts_until_the_cluster_has_the_right(start, verdict, text):
+    admission = start()
+    admission.report({'verdict': verdict})
+    admission.report({'problem': 'the store is down'})
+    admission.tick(2 * FIRST_LOOK)
+    assert text in admission.refusal() and not admission.problem() and admission.needs_decision
+    admission.report({'verdict': 'WAIT', 'problem': ''})
+    assert not admission.refusal() and not admission.problem()
+
+
+def test_a_place_that_was_emptied_is_a_warning_for_a_person(start):
+    admission = start()
+    admission.report({'verdict': 'EMPTIED'})
+    assert not admission.refusal() and admission.needs_decision
+    assert 'has vanished' in admission.problem()
 
 
 def test_a_new_volume_still_awaits_its_restore_after_a_restart(start):
@@ -72,5 +113,5 @@ def test_an_emptied_volume_never_opens_by_itself(start, tmp_path):
     volume = Volume(str(tmp_path / 'volume'))
     aside = volume.set_aside()
     for admission in start(), start(has_backup=False):
-        admission.report({'standing': OWN, 'is_free': True})
+        admission.report({'verdict': 'WRITE', 'is_free': True})
         assert aside in admission.refusal() and '--accept-data' not in admission.refusal()

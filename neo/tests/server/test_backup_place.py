@@ -1,7 +1,6 @@
-"""Whether a volume takes a backup over, in real directories but without a cluster."""
+"""Whether a cluster takes a backup over, in real directories."""
 import fcntl
 import os
-import shutil
 import signal
 import termios
 from contextlib import ExitStack, closing
@@ -9,17 +8,15 @@ from contextlib import ExitStack, closing
 import pytest
 
 from ...backup.store.directory import Directory
-from ...backup.store.errors import BackupError
 from ...local.forked import fork
 from ...protocol.limits import MiB
 from ...restoring.places.interface import WRITER
 from ...server.acceptance import accept
-from ...server.admission import FOREIGN, OUTDATED, OWN
-from ...server.backup_job import BackupJob, reserve_of
-from ...server.backup_place import InUse, BackupPlace, check_may_write
+from ...server.backup_job import BackupJob
+from ...server.backup_place import BackupPlace, InUse
 from ...server.settings import Backup
+from ...server.shared_disk import reserve_of
 from ...server.volume import Volume
-from ...server.writer import Standing
 from ..backup.handmade import add, summary
 from ..daemons import wait_for
 from ..full_disk import SmallDisk
@@ -28,23 +25,19 @@ from .servers import files_of, make_silent
 
 
 @pytest.fixture
-def volume(tmp_path, backup):
-    """A function that returns the backup as the volume of this name sees it."""
-    def make(name):
-        (tmp_path / name).mkdir(exist_ok=True)
-        return BackupPlace(str(backup), None, str(tmp_path / name))
-    return make
+def places(two_volumes, backup):
+    """The backup, as each of two clusters sees it."""
+    return [BackupPlace(str(backup), None, directory) for directory in two_volumes]
 
 
 @pytest.fixture
-def start_job(tmp_path):
+def start_job():
     """A function that forks the backup job of a volume, and returns its channel."""
     with ExitStack() as stack:
-        def start(name, place):
+        def start(directory, place):
             def main(channel):
-                return BackupJob(Backup(str(place), '30d', None), Volume(str(tmp_path / name)),
-                                 channel, print).run()
-            (tmp_path / name).mkdir(exist_ok=True)
+                backup = Backup(str(place), '30d', None)
+                return BackupJob(backup, Volume(str(directory)), channel, print).run()
             pid, channel = fork('neobackup', main)
             stack.enter_context(channel.socket)
             stack.callback(os.waitpid, pid, 0)
@@ -53,17 +46,12 @@ def start_job(tmp_path):
         yield start
 
 
-def standing(site):
-    return site.writer.standing(site.writer.read())
+def has_right(site):
+    return site.writer.is_own(site.writer.read())
 
 
 def beat(site):
-    return site.writer.beat(site.writer.read() or site.writer.claim(None))
-
-
-def add_site(backup):
-    with Directory(str(backup)).writing() as folder:
-        add(folder, summary(0, 10))
+    return site.writer.beat(site.writer.read() or site.writer.take_over(None))
 
 
 def wait_report(channel, field):
@@ -74,15 +62,8 @@ def has_read_all(channel):
     return not any(fcntl.ioctl(channel.socket, termios.TIOCOUTQ, bytes(4)))
 
 
-def beat_until_reported(site, channel, expected):
-    def is_reported():
-        beat(site)
-        return channel.received().get('standing') == expected
-    wait_for(is_reported, expected, interval=.1)
-
-
-def test_a_writer_that_returns_while_a_person_decides_keeps_its_backup(volume, backup):
-    production, new = volume('production'), volume('new')
+def test_a_writer_that_returns_while_a_person_decides_keeps_its_backup(places, backup):
+    production, new = places
     beat(production)
     make_silent(backup)
     seen = new.check_unused(print)
@@ -91,67 +72,63 @@ def test_a_writer_that_returns_while_a_person_decides_keeps_its_backup(volume, b
     for step in new.check_unchanged, new.claim:
         with pytest.raises(InUse):
             step(seen)
-    assert standing(production) is Standing.OWN
+    assert has_right(production)
 
 
-def test_a_takeover_that_fails_changes_no_standing(volume, backup):
-    production, new = volume('production'), volume('new')
+def test_a_takeover_that_fails_leaves_the_right_where_it_was(places, backup):
+    production, new = places
     beat(production)
     (backup / WRITER).chmod(0o500)
     with as_everybody(), pytest.raises(PermissionError):
         new.claim(new.writer.read())
     (backup / WRITER).chmod(0o700)
-    assert (standing(production), standing(new)) == (Standing.OWN, Standing.FOREIGN)
+    assert (has_right(production), has_right(new)) == (True, False)
 
 
-def test_an_outdated_volume_stays_open_but_does_not_write_after_a_failed_acceptance(
-        volume, backup, tmp_path):
-    old, new = volume('old'), volume('new')
-    beat(old)
+def test_after_a_failed_acceptance_a_cluster_counts_as_having_served(places, two_volumes, backup,
+                                                                     tmp_path):
+    old, new = places
+    record = beat(old)
     new.claim(new.writer.read())
     make_silent(backup)
-    assert standing(old) is Standing.OUTDATED
-    with pytest.raises(BackupError, match='on another volume'):
-        check_may_write(str(backup), '', str(tmp_path / 'old'))
     without_key = Backup(str(backup), '30d', str(tmp_path / 'missing.key'))
-    assert not accept(without_key, str(tmp_path / 'old')).is_backed_up
-    assert (standing(old), standing(new)) == (Standing.FOREIGN, Standing.OWN)
+    assert not accept(without_key, two_volumes[0]).is_backed_up
+    assert (has_right(old), has_right(new)) == (False, True)
+    assert old.writer.claims.of(record.site)[2:] == ('', '', 'alive')
 
 
-def test_a_fresh_copy_of_a_running_volume_leaves_it_the_backup(volume, backup, tmp_path, start_job):
-    add_site(backup)
-    production = volume('production')
+def test_a_writer_without_a_first_file_keeps_its_place(places, two_volumes, backup, start_job):
+    production = places[0]
     beat(production)
-    shutil.copytree(tmp_path / 'production', tmp_path / 'copy')
-    job = start_job('copy', backup)
-    assert wait_report(job, 'standing') == OWN          # it looks like a writer that has crashed
-    beat_until_reported(production, job, OUTDATED)
-    assert standing(production) is Standing.OWN
+    job = start_job(two_volumes[1], backup)
+
+    def is_reported():
+        beat(production)
+        return job.received().get('verdict') == 'FOREIGN'
+    wait_for(is_reported, 'the verdict', interval=.1)
+    assert has_right(production)
 
 
-def test_a_writer_without_a_first_file_keeps_its_place(volume, backup, start_job):
-    production = volume('production')
-    beat(production)
-    beat_until_reported(production, start_job('other', backup), FOREIGN)
-    assert standing(production) is Standing.OWN
-
-
-def test_only_an_earlier_writer_claims_a_backup_without_a_record(backup, start_job):
-    add_site(backup)
+def test_the_backup_of_another_cluster_is_left_alone(two_volumes, backup, start_job):
+    with Directory(str(backup)).writing() as folder:
+        add(folder, summary(0, 10))
     before = files_of(backup)
-    assert wait_report(start_job('other', backup), 'standing') == FOREIGN
+    assert wait_report(start_job(two_volumes[1], backup), 'verdict') == 'FOREIGN'
     assert files_of(backup) == before
 
 
-def test_a_backup_waits_for_its_order_and_for_room_on_a_shared_disk(tmp_path, start_job):
+def test_a_backup_waits_for_its_order_and_for_room_on_a_shared_disk(new_server, tmp_path,
+                                                                    start_job):
     with closing(SmallDisk(tmp_path / 'disk', 300 * MiB)):
         (tmp_path / 'disk/backup').mkdir()
-        job = start_job('disk/volume', tmp_path / 'disk/backup')
+        server = new_server('disk/volume').start()
+        job = start_job(server.directory, tmp_path / 'disk/backup')
         job.send(may_follow=False)
         wait_for(lambda: has_read_all(job), 'the job has read its order')
         assert 'problem' not in job.received()
         job.send(may_follow=True)
         assert 'it is paused' in wait_report(job, 'problem')
+        server.stop()
 
 
 @pytest.mark.parametrize('size, reserve', [(1000, 256), (20_000, 1000), (1_000_000, 2048)])

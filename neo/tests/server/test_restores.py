@@ -4,10 +4,8 @@ from datetime import datetime, timezone
 
 import pytest
 
-from ...backup.medium.local import LocalMedium
 from ...cluster.table.blob_settings import url_of
 from ...restoring.generations import Generations
-from ...server.writer import Standing, Writer
 from ..advice import advised
 from ..buckets import new_prefix
 from ..daemons import wait_for
@@ -116,8 +114,8 @@ def test_copies_of_production_leave_its_backup_alone(new_server, backup, tmp_pat
     make_silent(backup)
     before = files_of(backup)
     clone.stop()
-    writer = Writer(LocalMedium(str(backup)), str(clone.directory))
-    assert writer.standing(writer.read()) is Standing.OUTDATED      # its next start refuses too
+    clone.start().wait_status('outdated, or a copy')
+    clone.stop()
     clone.variables['BACKUP'] = None
     clone.start().edit('test')
     for arguments in [], ['--expire', '--keep', '1h', '-y']:

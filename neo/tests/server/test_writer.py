@@ -1,136 +1,141 @@
-"""Which volume may write to a backup, in a real directory."""
+"""The writer's record in a real directory, and the claims of real clusters."""
+import json
 import os
 import shutil
-import time
+from contextlib import closing
 
 import pytest
 
 from ...backup.medium.local import LocalMedium
 from ...backup.store.errors import BackupError
+from ...protocol.limits import MiB
+from ...protocol.types import WriterClaim
 from ...server.backup_place import check_may_write
-from ...server.writer import (NEXT_BEAT, SILENCE, SKEW, VERSIONS, Record, Standing, Superseded,
-                              Writer, silence_left)
+from ...server.claims import FILE, SavedClaims
+from ...server.writer import VERSIONS, Superseded, Writer
+from ..full_disk import SmallDisk
 from ..rights import as_everybody
+from .servers import make_silent
 
 
 @pytest.fixture
-def volume(tmp_path, backup):
-    """A function that returns the Writer of a volume, which may begin as a copy of another."""
-    def make(name, copy_of=None, place=backup):
-        if copy_of:
-            shutil.copytree(tmp_path / copy_of, tmp_path / name)
-        (tmp_path / name).mkdir(exist_ok=True)
-        return Writer(LocalMedium(str(place)), str(tmp_path / name))
-    return make
+def writers(two_volumes, backup):
+    return [Writer(LocalMedium(str(backup)), directory) for directory in two_volumes]
 
 
-def standing(writer):
-    return writer.standing(writer.read())
+def has_right(writer):
+    return writer.is_own(writer.read())
 
 
 def begin(writer):
-    return writer.beat(writer.claim(writer.read()))
+    return writer.beat(writer.take_over(writer.read()))
 
 
-def test_a_copy_is_outdated_after_the_next_beat(volume):
-    production = volume('production')
-    assert standing(production) is Standing.UNKNOWN
-    record = begin(production)
-    copy = volume('copy', copy_of='production')
-    production.beat(record)
-    assert standing(production) is Standing.OWN
-    assert standing(copy) is Standing.OUTDATED
-    assert standing(volume('empty')) is Standing.FOREIGN
-    with pytest.raises(Superseded):
-        copy.beat(record)
-    assert standing(production) is Standing.OWN
-
-
-def test_a_takeover_outdates_the_earlier_writer_unless_that_is_alive(volume):
-    old, new = volume('old'), volume('new')
+def test_a_takeover_ends_the_right_of_the_earlier_writer_unless_that_is_alive(writers):
+    old, new = writers
     record = begin(old)
     seen = new.read()
     record = old.beat(record)
     assert not new.stays(seen, 0)
     with pytest.raises(Superseded):
-        new.claim(seen)
+        new.take_over(seen)
     assert new.stays(new.read(), 0)
     begin(new)
-    assert (standing(old), standing(new)) == (Standing.OUTDATED, Standing.OWN)
-    old.forget(record.site)
-    assert standing(old) is Standing.FOREIGN
+    for step in old.beat, old.touch:
+        with pytest.raises(Superseded):
+            step(record)
+    assert (has_right(old), has_right(new)) == (False, True)
 
 
-def test_writes_that_fail_or_arrive_late_keep_the_writer(volume, backup, tmp_path):
-    writer = volume('production')
+def test_the_cluster_keeps_the_right_if_the_volume_forgets_it(writers, two_volumes, backup):
+    record = begin(writers[0])
+    SavedClaims(two_volumes[0]).remove(record.site)
+    assert has_right(Writer(LocalMedium(str(backup)), two_volumes[0]))
+
+
+def test_the_volume_knows_the_right_while_its_cluster_is_down(writers, two_volumes, backup,
+                                                              tmp_path):
+    begin(writers[0])
+    shutil.copy(os.path.join(two_volumes[0], FILE), tmp_path)
+    assert has_right(Writer(LocalMedium(str(backup)), str(tmp_path)))
+
+
+def test_writes_that_fail_or_arrive_late_keep_the_writer(writers, two_volumes, backup, tmp_path):
+    writer = writers[0]
     record = begin(writer)
     shutil.copytree(backup, tmp_path / 'late')
-    elsewhere = volume('production', place=tmp_path / 'late')
+    elsewhere = Writer(LocalMedium(str(tmp_path / 'late')), two_volumes[0])
     elsewhere.beat(record)              # the backup has not got this one yet
     (backup / 'writer').chmod(0o500)
     with as_everybody(), pytest.raises(PermissionError):
         writer.beat(record)
     (backup / 'writer').chmod(0o700)
-    assert standing(writer) is standing(elsewhere) is Standing.OWN
+    assert has_right(writer) and has_right(elsewhere)
 
 
-def test_a_backup_that_comes_back_from_its_mirror_is_continued(volume, backup, tmp_path):
-    writer = volume('production')
+def test_a_backup_that_comes_back_from_its_mirror_is_continued(writers, backup, tmp_path):
+    writer = writers[0]
     record = begin(writer)
     shutil.copytree(backup, tmp_path / 'mirror')
-    copy = volume('copy', copy_of='production')
     for _ in range(VERSIONS):
         record = writer.beat(record)
     assert len(os.listdir(backup / 'writer')) == 1
-    assert standing(copy) is Standing.OUTDATED
     shutil.rmtree(backup)
     (tmp_path / 'mirror').rename(backup)
-    assert standing(writer) is Standing.OWN
-    writer.beat(writer.read())
-    assert (standing(writer), standing(copy)) == (Standing.OWN, Standing.OUTDATED)
+    assert has_right(writer)
+    assert writer.beat(writer.read()).beat >= record.beat
 
 
-def test_a_takeover_of_the_mirror_outdates_a_volume_that_has_counted_further(volume, backup,
-                                                                             tmp_path):
-    old = volume('old')
-    record = begin(old)
-    shutil.copytree(backup, tmp_path / 'mirror')
-    for _ in range(5):
-        record = old.beat(record)
-    shutil.rmtree(backup)
-    (tmp_path / 'mirror').rename(backup)
-    begin(volume('new'))
-    assert standing(old) is Standing.OUTDATED
-
-
-def test_a_volume_remembers_an_earlier_place(volume, tmp_path):
-    (tmp_path / 'second').mkdir()
-    first, second = volume('production'), volume('production', place=tmp_path / 'second')
-    begin(first)
-    begin(second)
-    assert standing(first) is standing(second) is Standing.OWN
-
-
-def test_a_damaged_record_is_replaced_by_its_writer(volume, backup):
-    writer = volume('production')
+@pytest.mark.parametrize('content', [
+    b'\0' * 50, b'{"site": "", "beat": 1, "token": "t", "stopped": false}',
+    b'{"site": "s", "beat": -1, "token": "t", "stopped": false}'])
+def test_a_damaged_record_is_replaced_by_its_writer(writers, backup, content):
+    writer = writers[0]
     record = begin(writer)
-    (backup / 'writer' / '000000000009').write_bytes(b'\0' * 50)
-    assert standing(writer) is Standing.UNKNOWN
+    for name in '000000000009', '.unfinished-0', 'README':
+        (backup / 'writer' / name).write_bytes(content)
+    assert writer.read() is None
     writer.beat(record)
-    assert standing(writer) is Standing.OWN
+    assert has_right(writer)
+    assert sorted(os.listdir(backup / 'writer')) == ['999999999999', 'README']
 
 
-@pytest.mark.parametrize('age, seconds', [(-3600, SILENCE), (0, SILENCE), (SILENCE, NEXT_BEAT),
-                                          (SKEW, NEXT_BEAT), (SKEW + 2 * SILENCE, 0)])
-def test_a_takeover_waits_although_the_clocks_differ(age, seconds):
-    record = Record('site', 1, 'token', True, time.time() - age)
-    assert silence_left(record) == pytest.approx(seconds, abs=5)
+def test_on_a_full_disk_the_time_of_the_record_shows_that_the_writer_is_alive(two_volumes,
+                                                                              tmp_path):
+    with closing(SmallDisk(tmp_path / 'disk', 4 * MiB)) as disk:
+        writer = Writer(LocalMedium(str(tmp_path / 'disk')), two_volumes[0])
+        record = begin(writer)
+        make_silent(tmp_path / 'disk')
+        before = writer.read()
+        disk.fill()
+        record = writer.beat(record)
+        assert writer.read().token == before.token and not writer.stays(before, 0)
+        disk.relieve()
+        assert writer.beat(record).token != before.token
+        assert has_right(writer)
+
+
+def test_a_cluster_that_gives_up_stays_without_the_right(writers):
+    writer = writers[0]
+    record = begin(writer)
+    writer.give_up(record)
+    assert not has_right(writer)
 
 
 @pytest.mark.parametrize('inner', ['', '/', '/earlier-0123abcd'])
-def test_only_the_writer_may_run_neobackup_on_it(volume, backup, tmp_path, inner):
-    check_may_write(str(backup) + inner, '', str(tmp_path))
-    begin(volume('production'))
-    check_may_write(str(backup) + inner, '', str(tmp_path / 'production'))
+def test_only_the_writer_may_run_neobackup_on_it(writers, two_volumes, backup, inner):
+    check_may_write(str(backup) + inner, '', two_volumes[1])
+    begin(writers[0])
+    check_may_write(str(backup) + inner, '', two_volumes[0])
     with pytest.raises(BackupError, match='on another volume'):
-        check_may_write(str(backup) + inner, '', str(tmp_path))
+        check_may_write(str(backup) + inner, '', two_volumes[1])
+
+
+def test_the_volume_has_its_claims_in_the_format_of_2_8(tmp_path):
+    saved = SavedClaims(str(tmp_path))
+    (tmp_path / FILE).write_text('{"first": [7, "token", "next"], "": [1, "", ""]}')
+    saved.add(WriterClaim('second', 9, 'outdated', '', 'alive'))
+    assert json.loads((tmp_path / FILE).read_text()) == {'first': [7, 'token', 'next'],
+                                                         'second': [9, 'outdated', ' alive']}
+    assert saved.read() == (('first', 7, 'token', 'next', ''),
+                            ('second', 9, 'outdated', '', 'alive'))

@@ -1,0 +1,110 @@
+"""How the backup job becomes the writer: it looks, reports the verdict, and acts on it."""
+import time
+from contextlib import suppress
+
+from ..local.forked import Channel
+from ..protocol.types import TurnRequest
+from ..runtime.ask import NoAnswer
+from .backup_place import BackupPlace
+from .lookout import Lookout
+from .own_cluster import OwnCluster
+from .right_to_write import (BEAT, Data, Decision, Facts, Record, Turn, Verdict, decide, is_own,
+                             was_writer)
+from .volume import Volume
+from .writer import Superseded
+
+ASK_AGAIN = 3.0                 # seconds between two requests for another member's turn
+LONGEST_WATCH = 2 * BEAT        # … and between two looks, each of which renews the turn
+WITH_RIGHT = Verdict.WRITE, Verdict.TAKE_OVER, Verdict.WAIT
+
+
+class Candidacy:
+    """`channel` leads to the supervisor.  The methods raise FAILURES."""
+
+    def __init__(self, site: BackupPlace, volume: Volume, cluster: OwnCluster,
+                 channel: Channel) -> None:
+        self.lookout = Lookout(site, volume, cluster)
+        self._site = site
+        self._writer = site.writer
+        self._volume = volume
+        self._cluster = cluster
+        self._channel = channel
+
+    def become_writer(self) -> Record:
+        """Wait until this member writes the backup, and return its first record."""
+        self._report_first_impression()
+        while True:
+            try:
+                if record := self._attempt():
+                    return record
+            except Superseded:          # the next look shows by whom
+                pass
+            except NoAnswer:            # the cluster has stopped again, or elects a primary
+                time.sleep(1)
+
+    def _report_first_impression(self) -> None:
+        """Say what the volume alone can tell: its cluster may never start."""
+        record = self.lookout.record
+        claim = self._writer.claims.of(record.site) if record else None
+        if self._volume.awaits_restore:
+            if self._site.latest_cluster() is not None:
+                self._channel.send(verdict=Verdict.FOREIGN.name, problem='')
+        elif claim and was_writer(claim) and claim.token and not is_own(claim, record):
+            self._channel.send(is_suspect=True)
+
+    def _attempt(self) -> Record | None:
+        description = self._cluster.wait_running(
+            on_starting=lambda: self._channel.send(awaits_cluster=True))
+        assert description is not None
+        facts = self.lookout.look(description)
+        decision = decide(facts)
+        self._report(facts, decision.verdict)
+        key = self._writer.key_of_turn(facts.record)
+        if decision.claim is not None:
+            self._writer.note_verdict(key, decision.claim)
+        if self.lookout.error is not None:
+            raise self.lookout.error
+
+        if decision.verdict is Verdict.TAKE_OVER:
+            return self._writer.beat(self._writer.take_over(facts.record, TurnRequest.ASK))
+        if decision.verdict is Verdict.WRITE:
+            assert facts.record is not None
+            return self._writer.beat(facts.record)
+        self._wait(facts, decision, key)
+        return None
+
+    def _report(self, facts: Facts, verdict: Verdict) -> None:
+        # If the data cannot be read, that is the problem, unless the record says enough.
+        is_unknown = facts.data is Data.UNKNOWN and verdict is not Verdict.OUTDATED
+        if verdict is Verdict.UNDECIDED or is_unknown:
+            return
+        if verdict in WITH_RIGHT:
+            self._channel.send(verdict=verdict.name, is_free=facts.data is Data.NO_SITE,
+                               has_site=not facts.is_new)
+        else:
+            self._channel.send(verdict=verdict.name, problem='')
+
+    def _wait(self, facts: Facts, decision: Decision, key: str) -> None:
+        record = facts.record
+        if decision.verdict is Verdict.WAIT and facts.turn is Turn.OTHER and record:
+            self._stand_by(facts, record, key)
+        elif decision.wait:
+            self._writer.stays(record, min(decision.wait, LONGEST_WATCH))
+        elif facts.turn is Turn.OTHER:
+            time.sleep(ASK_AGAIN if decision.verdict is Verdict.UNDECIDED else BEAT)
+        else:
+            time.sleep(BEAT)
+
+    def _stand_by(self, facts: Facts, record: Record, key: str) -> None:
+        """Wait for the turn.  That costs the store no request."""
+        claims = self._writer.claims
+        self._channel.send(problem='')
+        claims.leave_to_holder(record.site)
+        if facts.data is not Data.ALL:
+            time.sleep(BEAT)            # this member has yet to see the backup's first file
+            return
+        self.lookout.remember_backup(record)
+        while claims.turn is Turn.OTHER and claims.holder:
+            time.sleep(ASK_AGAIN)
+            with suppress(NoAnswer):
+                claims.ask(key, TurnRequest.NONE)

@@ -1,0 +1,115 @@
+"""A member's access to its cluster's claims: in a note of the primary, and on its own volume.
+
+The volume's copy serves while the cluster is down, and while its primary runs NEO 2.8.  It has the
+format of that release, which can thus continue the backup."""
+import json
+from contextlib import suppress
+from functools import cached_property
+from pathlib import Path
+
+from ..cluster.addresses import readable
+from ..cluster.writer_claims import merged
+from ..commands.base.admins import admin_addresses
+from ..commands.base.connection import Connection, connection_by_file, settings_by_file
+from ..disk import replace_file
+from ..local.control import CONF
+from ..protocol.limits import MAX_NAME
+from ..protocol.packets import ClaimBackup
+from ..protocol.types import TurnRequest, WriterClaim
+from ..runtime.ask import Unsupported
+from .right_to_write import Turn
+
+FILE = 'backup-writer.json'
+
+
+class SavedClaims:
+    """The copy on a volume."""
+
+    def __init__(self, directory: str) -> None:
+        self._path = Path(directory, FILE)
+
+    def read(self) -> tuple[WriterClaim, ...]:
+        claims = []
+        try:
+            for site, (beat, token, rest) in json.loads(self._path.read_bytes()).items():
+                next_token, _, rival = str(rest).partition(' ')
+                claims.append(WriterClaim(site, int(beat), str(token), next_token, rival))
+        except (FileNotFoundError, ValueError, TypeError, AttributeError):
+            return ()
+        return merged((), filter(_is_valid, claims))
+
+    def add(self, claim: WriterClaim) -> None:
+        self._write(merged(self.read(), [claim], wins_tie=True))
+
+    def remove(self, site: str) -> None:
+        claims = self.read()
+        others = tuple(claim for claim in claims if claim.site != site)
+        if others != claims:
+            self._write(others)
+
+    def _write(self, claims: tuple[WriterClaim, ...]) -> None:
+        content = {}
+        for claim in claims:
+            rest = '%s %s' % (claim.next_token, claim.rival)
+            content[claim.site] = claim.beat, claim.token, rest.rstrip()
+        replace_file(self._path, json.dumps(content).encode())
+
+
+def _is_valid(claim: WriterClaim) -> bool:
+    """The primary would refuse others, and with them all requests of this member."""
+    texts = claim.site, claim.token, claim.next_token, claim.rival
+    return bool(claim.site) and 0 <= claim.beat < 1 << 62 and max(map(len, texts)) <= MAX_NAME
+
+
+class Claims:
+    """`turn`, `holder` and `is_serving` are as of the last `ask`."""
+
+    def __init__(self, directory: str) -> None:
+        self.saved = SavedClaims(directory)
+        self.turn = Turn.OTHER
+        self.holder = ''
+        self.is_serving = False
+        self._conf = str(Path(directory, CONF))
+        self._noted: tuple[WriterClaim, ...] = ()
+
+    @cached_property
+    def _admin(self) -> Connection:
+        return connection_by_file(self._conf)
+
+    @cached_property
+    def _member(self) -> str:
+        return readable(admin_addresses(settings_by_file(self._conf))[0])
+
+    def of(self, site: str) -> WriterClaim | None:
+        claims = merged(self._noted, self.saved.read())
+        return next((claim for claim in claims if claim.site == site), None)
+
+    def latest(self) -> WriterClaim | None:
+        """Return the claim to the backup that this member, or else its cluster, wrote last."""
+        claims = self.saved.read() or self._noted
+        return self.of(claims[-1].site) if claims else None
+
+    def ask(self, key: str, request: TurnRequest, new: WriterClaim | None = None,
+            waits: bool = False) -> None:
+        """Exchange claims with the primary.  `key` names the turn.  A request that `waits` outlasts
+        an election, or the short stop of a restore.  Raises NO_CLUSTER."""
+        packet = ClaimBackup(self._member, key, request, self.saved.read(), new)
+        ask = self._admin.ask_when_ready if waits else self._admin.ask
+        try:
+            answer = ask(packet)
+        except Unsupported:
+            # That primary is another member, so nothing that this one decides stops the site.
+            self.turn = Turn.UNRULED
+            self.holder = ''
+            self.is_serving = True
+            return
+        self._noted = tuple(answer.claims)
+        self.turn = Turn.OWN if answer.holder == self._member else Turn.OTHER
+        self.holder = answer.holder
+        self.is_serving = answer.is_serving
+
+    def leave_to_holder(self, site: str) -> None:
+        """Another member writes, and the primary has all that this volume knew.  NEO 2.8 would take
+        the volume's older claim for that of a copy, and refuse applications."""
+        with suppress(OSError):
+            self.saved.remove(site)

@@ -1,0 +1,127 @@
+"""Gathering the facts from which right_to_write.py decides."""
+import os
+import time
+
+from ..backup.saving.appending import Copying
+from ..backup.saving.coverage import Coverage, coverage_of
+from ..backup.store.directory import Directory
+from ..cluster.monitoring.health import is_restoring
+from ..protocol.packets import DescribeCluster
+from ..protocol.types import TurnRequest
+from .backup_place import FAILURES, BackupPlace
+from .last_place import LastPlace, Sighting
+from .own_cluster import OwnCluster
+from .right_to_write import Data, Facts, Record
+from .volume import Volume
+from .writer import age_of
+
+AS_DATA = {Coverage.ALL: Data.ALL, Coverage.LACKING: Data.LACKING,
+           Coverage.UNSETTLED: Data.UNSETTLED}
+OF_THIS_CLUSTER = AS_DATA.values()
+
+
+class Lookout:
+    """As of the last look, `location` is the cluster's own backup, and `error` says why the data
+    was unknown.  The methods raise FAILURES."""
+
+    def __init__(self, site: BackupPlace, volume: Volume, cluster: OwnCluster) -> None:
+        self.location = ''
+        self.error: Exception | None = None
+        self._site = site
+        self._volume = volume
+        self._cluster = cluster
+        self._cluster_id = b''
+        self._last_place = LastPlace(str(volume.path))
+        self.record = site.writer.read()
+        self._age = age_of(self.record)
+        self._since = time.monotonic()
+        self._has_changed = False
+
+    def _read_record(self) -> None:
+        record = self._site.writer.read()
+        if record != self.record:
+            self.record = record
+            self._age = age_of(record)
+            self._since = time.monotonic()
+            self._has_changed = True
+
+    def look(self, description: DescribeCluster.Answer) -> Facts:
+        """The order matters.  The data counts for a record that was there before and after it.  The
+        claims come last, because the cluster notes each token before the backup gets it."""
+        assert description.cluster_id is not None
+        self._cluster_id = description.cluster_id
+        self._read_record()
+        began = time.monotonic()
+        data = self._data_or_unknown(description)
+        self._read_record()
+        record = self.record
+        writer = self._site.writer
+        claims = writer.claims
+        claims.ask(writer.key_of_turn(record), TurnRequest.ASK)
+
+        # Somebody may have put the files of the site back.
+        is_complete = description.last_tid and not is_restoring(description)
+        has_site = is_complete and data in OF_THIS_CLUSTER
+        has_changed, self._has_changed = self._has_changed, False
+        return Facts(record, claims.of(record.site) if record else claims.latest(), data,
+                     claims.turn, self._age, max(0.0, began - self._since), has_changed,
+                     has_own_clock=not self._site.backups.is_bucket,
+                     saved_in=self._saved_in(data),
+                     is_new=self._volume.awaits_restore and not has_site,
+                     is_serving=claims.is_serving)
+
+    # -- the transactions -------------------------------------------------------------------------
+    def _data_or_unknown(self, description: DescribeCluster.Answer) -> Data:
+        self.error = None
+        try:
+            return self._data(description)
+        except FAILURES as error:
+            self.error = error
+            return Data.UNKNOWN
+
+    def _data(self, description: DescribeCluster.Answer) -> Data:
+        backups = self._site.backups
+        self.location = backups.location_for(self._cluster_id)
+        if not backups.may_continue(self._cluster_id):
+            return Data.OF_OTHER_CLUSTER
+        with backups.access.opened(self.location) as directory:
+            directory.inspect()
+            if directory.branches:
+                return self._compare(directory, description)
+        return Data.NOT_BEGUN if self._site.latest_cluster() else Data.NO_SITE
+
+    def _compare(self, directory: Directory, description: DescribeCluster.Answer) -> Data:
+        if is_restoring(description):
+            return Data.UNSETTLED
+        with self._cluster.client(description) as source:
+            copying = Copying(directory, source, notify=lambda text: None, stop=lambda: False)
+            return AS_DATA[coverage_of(directory, copying)]
+
+    # -- a place that was emptied -----------------------------------------------------------------
+    def remember_backup(self, record: Record) -> None:
+        self._last_place.remember(self._sighting(record))
+
+    def has_seen_backup(self, record: Record) -> bool:
+        return self._last_place.sighting == self._sighting(record)
+
+    def _sighting(self, record: Record) -> Sighting:
+        return Sighting(self._site.place, self._cluster_id.hex(), record.tenure)
+
+    def _saved_in(self, data: Data) -> str | None:
+        last = self._last_place.sighting
+        if last is not None:
+            is_same = (last.place, last.cluster_id) == (self._site.place, self._cluster_id.hex())
+            return last.tenure if is_same else None
+        if self.record is None and data is Data.NO_SITE and self._was_reported():
+            return ''
+        return None
+
+    def _was_reported(self) -> bool:
+        """Return whether the cluster knows of a backup there.  The volume does not if it comes from
+        NEO 2.8, or has just joined.  The same path may be another disk on another member."""
+        place = self._site.place
+        names = self._cluster.reported_backups()
+        if self._site.backups.is_bucket:
+            return any(name.startswith(place + '/') for name in names)
+        has_written = bool(self._site.writer.claims.saved.read())
+        return has_written and any(name.endswith(':' + os.path.abspath(place)) for name in names)

@@ -1,0 +1,270 @@
+"""The table of docs/design/server.md, "Who writes the backup", with real servers."""
+import shutil
+from contextlib import closing
+
+import pytest
+import ZODB
+
+from ...client.Storage import Storage
+from ...protocol.versions import NEO_2_8
+from ...server.right_to_write import SILENCE
+from .. import former
+from ..advice import advised
+from ..daemons import wait_for
+from .servers import files_of, make_silent
+
+HANDOVER = 90.0                 # seconds in which another member continues the backup
+
+
+def stopped_site(new_server, backup, **variables):
+    """Return a stopped server whose backup has `page`."""
+    server = new_server('production', BACKUP=backup, **variables).start()
+    server.edit('page')
+    server.wait_backup()
+    server.stop()
+    return server
+
+
+def copy_of(server, new_server, name):
+    shutil.copytree(server.directory, server.directory.with_name(name))
+    return new_server(name, BACKUP=server.variables['BACKUP'])
+
+
+def restart_briefly(server):
+    """Let it write its record, and nothing else."""
+    server.start().wait_log('following cluster')
+    server.stop()
+
+
+def assert_one_generation(backup):
+    assert not list(backup.glob('earlier-*'))
+    assert {path.name[:9] for path in backup.glob('*.neobackup')} == {'0001-0001'}
+
+
+# -- snapshots and copies -------------------------------------------------------------------------
+def test_a_snapshot_continues_the_backup_only_if_it_has_every_transaction(new_server, backup):
+    production = stopped_site(new_server, backup)
+    first = copy_of(production, new_server, 'first')
+    second = copy_of(production, new_server, 'second')
+    restart_briefly(production)
+    make_silent(backup)
+
+    first.start().edit('later')
+    first.wait_backup()
+    first.wait_status('OK')
+    first.stop()
+    assert_one_generation(backup)
+
+    make_silent(backup)
+    before = files_of(backup)
+    second.start().wait_status('outdated, or a copy')
+    assert second.refuses_applications() and files_of(backup) == before
+
+
+@pytest.mark.release
+def test_a_snapshot_waits_for_a_minute_of_silence(new_server, backup):
+    production = stopped_site(new_server, backup)
+    snapshot = copy_of(production, new_server, 'snapshot')
+    restart_briefly(production)
+    snapshot.start().wait_status('has been silent for a minute')
+    assert snapshot.refuses_applications()
+    snapshot.wait_status('OK', 2 * SILENCE)
+
+
+@pytest.mark.release
+def test_a_copy_that_has_seen_production_write_never_writes_without_a_person(new_server, backup):
+    production = stopped_site(new_server, backup)
+    copy = copy_of(production, new_server, 'copy')
+    production.start().wait_log('following cluster')
+    copy.start().wait_status('outdated, or a copy')
+    copy.stop()
+    production.stop()
+    make_silent(backup)
+    status = copy.start().wait_status('outdated, or a copy')
+    assert copy.refuses_applications()
+    copy.ctl(*advised(status, 'as the site, run `neoctl resume --accept-data`'), '-y')
+    copy.edit('accepted')
+    copy.wait_backup()
+
+
+@pytest.mark.release
+def test_a_database_that_is_older_than_the_rest_of_its_volume_is_refused(new_server, backup):
+    production = stopped_site(new_server, backup)
+    old = copy_of(production, new_server, 'old')
+    production.start().edit('later')
+    production.wait_backup()
+    production.stop()
+    shutil.copy(production.directory / 'backup-writer.json', old.directory)
+    before = files_of(backup)
+    old.start().wait_status('outdated, or a copy')
+    assert old.refuses_applications() and files_of(backup) == before
+
+
+@pytest.mark.release
+def test_a_site_that_has_served_without_its_backup_is_admitted_at_later_starts(new_server, backup):
+    production = stopped_site(new_server, backup)
+    snapshot = copy_of(production, new_server, 'snapshot')
+    production.start().edit('later')
+    production.wait_backup()
+    production.stop()
+    away = backup.rename(backup.with_name('away'))
+    snapshot.start().edit('while the backup was away')
+    away.rename(backup)
+    snapshot.wait_status('is NOT backed up', SILENCE)
+    snapshot.stop()
+    assert snapshot.start().names() == 'page while the backup was away'
+    snapshot.wait_status('is NOT backed up')
+
+
+# -- a place that was emptied ---------------------------------------------------------------------
+@pytest.mark.release
+@pytest.mark.parametrize('is_running', [True, False])
+def test_an_emptied_place_stays_empty_until_a_person_decides(new_server, backup, is_running):
+    server = stopped_site(new_server, backup)
+    if is_running:
+        server.start().wait_log('following cluster')
+    mirror = backup.with_name('mirror')
+    shutil.copytree(backup, mirror)
+    empty(backup)
+    if not is_running:
+        server.start()
+    server.edit('later')
+    assert server.wait_status('has vanished').startswith('WARNING')
+    assert not list(backup.glob('*.neobackup'))
+
+    shutil.copytree(mirror, backup, dirs_exist_ok=True)
+    server.wait_backup(SILENCE)
+    assert_one_generation(backup)
+
+    empty(backup)
+    status = server.wait_status('has vanished')
+    accept = advised(status, 'its script, and run `neoctl resume --accept-data`')
+    assert 'erase the last copy' in server.ctl(*accept, status=1)
+    server.ctl(*accept, '-y')
+    server.wait_backup()
+    server.wait_status('OK')
+
+
+def empty(backup):
+    backup.rename(backup.with_name('gone'))
+    backup.mkdir()
+    shutil.rmtree(backup.with_name('gone'))
+
+
+@pytest.mark.release
+def test_a_changed_place_begins_by_itself(new_server, backup):
+    server = stopped_site(new_server, backup)
+    server.variables['BACKUP'] = backup.with_name('second')
+    server.variables['BACKUP'].mkdir()
+    server.start().wait_backup()
+    server.wait_status('OK')
+
+
+# -- several members ------------------------------------------------------------------------------
+def grown(servers):
+    """Start the first server, add the others as 2.8 has it, and return the list of masters."""
+    first, *others = servers
+    first.start().edit('before')
+    for server in others:
+        server.variables.update(MASTERS=first.variables['BIND'], BACKUP_MAX_AGE='15min')
+        server.start()
+    wait_for(lambda: first.ctl('print', 'node', 'storage').count('PENDING') == 2, 'the storages')
+    for server in others:
+        first.ctl('add', 'master', server.variables['BIND'])
+    for command in 'add all', 'set replicas 1', 'tweak':
+        first.ctl(*command.split())
+    masters = ' '.join(server.variables['BIND'] for server in servers)
+    for server in servers:
+        wait_redundant(first)
+        server.stop()
+        server.variables['MASTERS'] = masters
+        server.start()
+    wait_redundant(first)
+    return masters
+
+
+def wait_redundant(server):
+    wait_for(lambda: 'any 1 machine' in server.ctl('print', 'summary', status=None), 'two copies',
+             HANDOVER, interval=.3)
+
+
+def commit_and_save(masters, backup, name):
+    with closing(ZODB.DB(Storage(masters, 'main', wait_timeout=15))) as database:
+        with database.transaction() as connection:
+            connection.root()[name] = True
+        last = database.lastTransaction().hex()
+    wait_for(lambda: any(backup.glob('*-%s.neobackup' % last)), 'the backup', HANDOVER)
+
+
+def writer_among(servers):
+    return next((server for server in servers
+                 if server.process.poll() is None and 'following cluster' in server.log()), None)
+
+
+@pytest.mark.release
+def test_the_backup_outlives_each_member_and_an_old_member_harms_nothing(new_server, backup):
+    servers = [new_server(name, BACKUP=backup) for name in ('first', 'second', 'third')]
+    masters = grown(servers)
+    commit_and_save(masters, backup, 'grown')
+    for server in servers:
+        server.wait_status('OK')
+
+    lost = writer_among(servers)
+    lost.kill()
+    commit_and_save(masters, backup, 'without the writer')
+    lost.start()
+    wait_redundant(lost)
+    for server in servers:      # sooner or later, each of them is the primary
+        server.kill()
+        commit_and_save(masters, backup, 'without %s' % server.host)
+        wait_redundant(server.start())
+    assert_one_generation(backup)
+    assert not [server for server in servers if 'WARNING: applications' in server.log()]
+
+    # A command takes the turn from the member that writes.
+    other = next(server for server in servers if 'following cluster' not in server.log())
+    other.run('neobackup', backup, '--full')
+    commit_and_save(masters, backup, 'after the command')
+
+
+# -- NEO 2.8 --------------------------------------------------------------------------------------
+@pytest.mark.formats
+def test_a_volume_of_2_8_continues_its_backup_and_can_go_back(new_server, backup):
+    server = new_server('volume', BACKUP=backup)
+    present = server.checkout
+    for number, checkout in enumerate([former.checkout(NEO_2_8), present] * 2):
+        server.checkout = checkout
+        server.start().edit(str(number))
+        server.wait_backup()
+        server.stop()
+    assert_one_generation(backup)
+
+
+@pytest.mark.release
+def test_a_place_that_2_8_has_written_does_not_count_as_new(new_server, backup):
+    server = new_server('volume', BACKUP=backup)
+    present, server.checkout = server.checkout, former.checkout(NEO_2_8)
+    server.start().edit('page')
+    server.wait_backup()
+    server.stop()
+    empty(backup)
+    server.checkout = present
+    server.start().wait_status('has vanished')
+
+
+@pytest.mark.release
+@pytest.mark.parametrize('order', [(0, 1, 2), (2, 1, 0)])
+def test_a_site_that_2_8_has_grown_backs_up_throughout_an_upgrade_and_back(new_server, backup,
+                                                                           order):
+    servers = [new_server('first', BACKUP=backup), new_server('second'), new_server('third')]
+    present = servers[0].checkout
+    for server in servers:
+        server.checkout = former.checkout(NEO_2_8)
+    masters = grown(servers)
+    for checkout in present, former.checkout(NEO_2_8):
+        for server in [servers[number] for number in order]:
+            server.stop()
+            server.checkout = checkout
+            wait_redundant(server.start())
+            commit_and_save(masters, backup, '%s on %s' % (checkout, server.host))
+    assert_one_generation(backup)
