@@ -10,8 +10,10 @@ import time
 from collections.abc import Callable
 from contextlib import closing, suppress
 from dataclasses import replace
-from logging import INFO
+from logging import INFO, WARNING
 
+from ..backup.backup import CHORES
+from ..backup.jobs.backing_up import BackupRequest
 from ..backup.store.errors import BackupError
 from ..cluster.formatting import size_text
 from ..history.errors import reason
@@ -111,8 +113,12 @@ class BackupJob:
         location = self._candidacy.lookout.location
         self._log(INFO, 'backing up into %s, and keeping %s' % (location, self._settings.keep))
         threading.Thread(target=self._watch_following, daemon=True).start()
-        request = follow_request(self._settings, location, self._cluster.conf)
-        replace(request, watch=self._watch_files).run(logging_console(self._log))
+        self._request().run(logging_console(self._log))
+
+    def _request(self) -> BackupRequest:
+        request = follow_request(self._settings, self._candidacy.lookout.location,
+                                 self._cluster.conf)
+        return replace(request, watch=self._watch_files)
 
     def _watch_files(self, has_backup: bool) -> None:
         lookout = self._candidacy.lookout
@@ -135,11 +141,27 @@ class BackupJob:
             signal.pthread_kill(threading.main_thread().ident or 0, signal.SIGTERM)
 
     def _wait_for_room(self) -> None:
-        free = self._disk.shortage(RESUME)
-        if free is not None:
-            self._channel.send(problem=PAUSED % size_text(free))
-            while self._disk.shortage(RESUME) is not None:
-                time.sleep(1)
+        expire_at = 0.0
+        while (free := self._disk.shortage(RESUME)) is not None:
+            if not expire_at:           # once: each new figure would be logged
+                self._channel.send(problem=PAUSED % size_text(free))
+            if time.monotonic() >= expire_at:
+                self._expire()
+                expire_at = time.monotonic() + CHORES
+            time.sleep(1)
+
+    def _expire(self) -> None:
+        """The backup may have filled the disk itself."""
+        console = logging_console(self._log)
+        try:
+            replace(self._request(), only_expires=True).run(console)
+        except FAILURES as error:
+            if not (console.stop() or self._is_interrupted):
+                self._log(WARNING, 'cannot expire the backup: ' + reason(error))
+        finally:
+            signal.signal(signal.SIGTERM, _raise_stopped)       # the request has replaced that
+        if console.stop() or self._is_interrupted:
+            raise Stopped
 
     def _watch_following(self) -> None:
         steady_at: float | None = time.monotonic() + STEADY
