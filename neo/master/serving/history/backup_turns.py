@@ -45,7 +45,7 @@ class BackupTurns:
                 self._writers[site] = member
         self.claims = merged((), noted)
         # A failover does not move the backup.  A lone server may have a new name at each start.
-        if len(self._tables.in_force.masters) > 1:
+        if self._members.fellows:
             for site, member in self._writers.items():
                 self._holders[site] = Holder(member, self._node.now + WRITER_TURN)
 
