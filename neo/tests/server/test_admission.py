@@ -1,11 +1,14 @@
 """When a neoserver admits applications, given its volume and what its backup job reports."""
 import random
 import socket
+from contextlib import closing
 
 import pytest
 
 from ...local.forked import Channel
 from ...master.node import Master
+from ...runtime.daemon.loop import Loop
+from ...runtime.system.logs import Log
 from ...scripts.server_processes import parser
 from ...server import notices, settings
 from ...server.admission import FIRST_LOOK, Admission
@@ -103,8 +106,10 @@ def test_a_new_volume_that_joins_other_servers_awaits_no_restore(start):
 def test_a_master_refuses_applications_until_it_has_heard_from_the_server():
     master = Master(random.Random(1), 'main', ('127.0.0.1', 10100))
     ours, theirs = socket.socketpair()
-    with ours, theirs:
-        notices.attach_to_master(master, Channel(theirs))
+    with ours, theirs, closing(Log('neomaster', None, False, False)) as log:
+        loop = Loop(log)
+        notices.attach_to_master(master, loop, Channel(theirs))
+        loop.dispose()
     assert master.refusal
 
 
