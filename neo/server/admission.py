@@ -69,7 +69,6 @@ class Admission:
         elif settings.is_alone:         # otherwise, the other machines have the site
             volume.await_restore()
         self.awaits_restore = volume.awaits_restore
-        self.tick(now)
 
     def tick(self, now: float) -> None:
         self._now = now
@@ -163,7 +162,9 @@ class Admission:
             return self._text(NOT_OWN)
         if self.was_emptied:
             return self._text(VANISHED)
-        return self._problem and 'the site is not being backed up: ' + self._problem
+        if self._problem:
+            return 'the site is not being backed up: ' + self._problem
+        return ''
 
     def _text(self, template: str) -> str:
         assert self._backup is not None

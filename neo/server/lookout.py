@@ -95,7 +95,7 @@ class Lookout:
             return Data.UNSETTLED
         with self._cluster.client(description) as source:
             copying = Copying(directory, source, notify=lambda text: None, stop=lambda: False)
-            return AS_DATA[coverage_of(directory, copying)]
+            return AS_DATA[coverage_of(directory, copying, copying.read_state())]
 
     # -- a place that was emptied -----------------------------------------------------------------
     def remember_backup(self, record: Record) -> None:

@@ -229,6 +229,6 @@ def next_beat(last: Record, claim: WriterClaim | None, fresh: str,
         claim = WriterClaim(last.site, beat + 1, token, fresh, claim.rival)
         return claim, Record(last.site, beat + 2, fresh)
     token = last.tenure + fresh[HALF:]
-    if claim.token == last.token and claim.next_token:
+    if claim.token == last.token:
         token = claim.next_token        # that write has failed, but may still arrive
     return WriterClaim(last.site, beat, last.token, token, ''), Record(last.site, beat + 1, token)

@@ -223,7 +223,7 @@ class Copying:
         if tip := self.own_tip(state):
             return next(side for side in sides if head_of(side).number == tip.branch)
         lineage = Lineage(self._directory, self.source, state,
-                          lambda tid: self._has(tid, state, state.pruned))
+                          lambda tid: self.may_have_had(tid, state))
         # The first files of a new side prove nothing yet, but it must not begin over and over.
         begun = (side for side in reversed(sides)
                  if not head_of(side).complete and self._unfinished(side, state))
@@ -300,6 +300,10 @@ class Copying:
             return None
         return Tip(branch.copy, self._directory.next_number(), branch.number, fork, fork,
                    diverged=branch.is_marked or branch.is_diverged)
+
+    def may_have_had(self, tid: int, state: State) -> bool:
+        """Return whether the cluster has this transaction, or may have pruned or lost it."""
+        return self._has(tid, state, state.pruned)
 
     def _has(self, tid: int, state: State, pruned: int = 0) -> bool:
         """Return whether the cluster has had this transaction, and still has the later ones that

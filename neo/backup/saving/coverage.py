@@ -12,33 +12,34 @@ from .appending import Copying
 class Coverage(Enum):
     ALL = auto()                # it has them all, except those that it has removed itself
     LACKING = auto()            # on each side it lacks some, and has no record of removing them
-    # Its data is incomplete, the backup is damaged, or the two have forked for a recorded reason.
+    # Its data is incomplete, the proof is damaged or pruned, or the backup has forked or must.
     UNSETTLED = auto()
 
 
-def coverage_of(directory: Directory, copying: Copying) -> Coverage:
-    """List the directory first: a backup that is running may be ahead of an earlier state."""
-    state = copying.read_state()
+def coverage_of(directory: Directory, copying: Copying, state: State) -> Coverage:
+    """Read the `state` after the directory: a running backup may be ahead of an earlier one."""
     heads = [head_of(side) for side in directory.sides]
-    if state.incomplete or any(head.origin is None for head in heads):
+    if state.incomplete:
         return Coverage.UNSETTLED
-    is_on_a_side = bool(state.last and copying.own_tip(state))
-    if not (is_on_a_side or any(_accounts_for(head, copying, state) for head in heads)):
+
+    def lacks(branch: Branch) -> bool:
+        if branch.origin is None or _has_left(branch, state):
+            return False
+        return not copying.may_have_had(branch.end, state)
+
+    def has(branch: Branch) -> bool:
+        return _has_left(branch, state) or copying.source.metadata(branch.end) is not None
+
+    if all(map(lacks, heads)):
         return Coverage.LACKING
+    if not state.last or copying.is_diverged(state):
+        return Coverage.UNSETTLED
     # The site may have been on any side that no decision has rejected, or that has grown since.
     ends = [head for head in heads if not head.is_rejected or head in directory.continued]
     ends += not_diverged(directory.branches)[-1:]
-    if not state.last or copying.is_diverged(state):
-        return Coverage.UNSETTLED
-    if all(_accounts_for(branch, copying, state) for branch in ends):
-        return Coverage.ALL
-    return Coverage.UNSETTLED
+    return Coverage.ALL if all(map(has, ends)) else Coverage.UNSETTLED
 
 
-def _accounts_for(branch: Branch, copying: Copying, state: State) -> bool:
-    """Return whether the cluster has had the end of the branch, or has left its timeline."""
-    if branch.origin and since(state.cuts, branch.origin.history):
-        return True
-    if branch.end > state.last:
-        return False
-    return branch.end <= state.pruned or copying.source.metadata(branch.end) is not None
+def _has_left(branch: Branch, state: State) -> bool:
+    """Return whether the cluster has been on the timeline of the branch, and has ended it."""
+    return branch.origin is not None and bool(since(state.cuts, branch.origin.history))

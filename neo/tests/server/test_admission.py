@@ -12,7 +12,7 @@ from ...runtime.system.logs import Log
 from ...scripts.server_processes import parser
 from ...server import notices, settings
 from ...server.admission import FIRST_LOOK, Admission
-from ...server.volume import DATABASE, Volume
+from ...server.volume import DATABASE, WAS_SET_ASIDE, Volume
 
 
 @pytest.fixture
@@ -95,8 +95,40 @@ def test_a_new_volume_still_awaits_its_restore_after_a_restart(start):
     admission.report({'problem': 'the store is down'})
     admission.tick(2 * FIRST_LOOK)
     assert 'cannot be read' in admission.refusal() and not admission.may_back_up
+    assert not admission.is_undecided
     admission.admit()
     assert not start().awaits_restore
+
+
+@pytest.mark.parametrize('field', ['is_free', 'has_site'])
+def test_a_new_volume_opens_if_the_backup_has_no_site_or_its_files_are_back(start, field):
+    admission = start(has_database=False)
+    assert admission.is_undecided and 'is being looked at' in admission.refusal()
+    admission.report({'verdict': 'WRITE'})
+    assert 'this volume is new' in admission.refusal()
+    assert admission.needs_decision and not admission.is_undecided
+    admission.report({field: True})
+    assert not admission.refusal() and not start().awaits_restore
+
+
+def test_without_a_backup_a_new_volume_opens_and_warns(start, monkeypatch):
+    start(has_database=False)
+    admission = start(has_backup=False)
+    assert not admission.refusal() and '--backup' in admission.problem()
+    monkeypatch.setenv('NEO_CONTAINER', 'yes')
+    assert 'NEO_BACKUP' in admission.problem()
+
+
+def test_a_problem_of_the_job_is_a_warning(start):
+    admission = start()
+    admission.report({})
+    admission.tick(FIRST_LOOK - 1)
+    admission.report({})
+    admission.tick(FIRST_LOOK)
+    admission.report({'is_suspect': True})
+    assert not admission.refusal() and not admission.problem()
+    admission.report({'problem': 'the store is down'})
+    assert admission.problem() == 'the site is not being backed up: the store is down'
 
 
 def test_a_new_volume_that_joins_other_servers_awaits_no_restore(start):
@@ -120,3 +152,6 @@ def test_an_emptied_volume_never_opens_by_itself(start, tmp_path):
     for admission in start(), start(has_backup=False):
         admission.report({'verdict': 'WRITE', 'is_free': True})
         assert aside in admission.refusal() and '--accept-data' not in admission.refusal()
+    admission = start(has_backup=False)
+    (volume.path / WAS_SET_ASIDE).unlink()
+    assert 'has to be restarted' in admission.refusal() and not admission.is_undecided

@@ -75,6 +75,7 @@ CASES = [
      verdict(OUTDATED, ALIVE, 7)),
     (SNAPSHOT, {'claim': verdict(OUTDATED, ALIVE)}, Verdict.OUTDATED),
     (SNAPSHOT, {'claim': verdict(SERVED, ALIVE)}, Verdict.FOREIGN),
+    (SNAPSHOT, {'claim': verdict(SERVED, RECORD.mark)}, Verdict.TAKE_OVER),
     # Another site.
     (STRANGER, {}, Verdict.FOREIGN),
     (STRANGER, {'claim': WriterClaim('site', 0, SERVED, FRESH, '')}, Verdict.FOREIGN),

@@ -74,9 +74,9 @@ class BackupTurns:
         if request is TurnRequest.RELEASE and may_have_it:
             self._holders.pop(key, None)
         elif request is TurnRequest.INSIST or request is TurnRequest.ASK and may_have_it:
-            self._holders.pop(key, None)
             self._holders[key] = Holder(member, self._node.now + WRITER_TURN)
-            self._holders = dict(list(self._holders.items())[-MAX_TURNS:])
+            by_end = sorted(self._holders.items(), key=lambda item: item[1].until)
+            self._holders = dict(by_end[-MAX_TURNS:])
 
     def when_shared(self, then: Callable[[], None]) -> None:
         """Call `then` once the next primary would know the present claims.  It would take a token
