@@ -23,6 +23,13 @@ NO_BACKUP = 'there is no complete backup in %s'
 PROBE_SIZE = 4096               # bytes; Garage cannot copy a much smaller object as a part
 
 
+class LatestInDoubt(UsageError):
+
+    def __init__(self, why: str) -> None:
+        super().__init__(why + ': choose one with --from URL')
+        self.why = why
+
+
 class Generation(NamedTuple):
     """`last` is the highest tid in the names of its files, or 0."""
     number: int
@@ -85,8 +92,8 @@ def check_is_latest(chosen: Generation, written: list[Generation]) -> None:
     """An earlier cluster may have lived on, or a later one may have got only part of its data."""
     longest = max(written, key=lambda generation: generation.last)
     if longest.number <= chosen.number and longest.last > chosen.last:
-        raise UsageError('the latest cluster has the backup %s, but an earlier one has %s: choose'
-                         ' one with --from URL' % (chosen, longest))
+        raise LatestInDoubt('the latest cluster has the backup %s, but an earlier one has %s'
+                            % (chosen, longest))
 
 
 def _last_tid(client: BucketClient, directory: str) -> int:

@@ -25,6 +25,7 @@ from ..configuration.option_values import boolean, integer, path
 from ..configuration.option_values import time_to_keep as time_to_keep
 from ..configuration.options import Parser, UsageError, typed
 from ..copying.plan import Plan
+from ..local import control
 from ..protocol.types import MAX_OID, Bucket
 from .neomigrate import REFRESH_HELP, REFRESHED, add_state_options, check_state_options
 
@@ -39,6 +40,7 @@ default AWS credentials. To resume an interrupted backup or restore, run the sam
 CLUSTER = 'masters', 'cluster', 'ca', 'cert', 'key', 'secret_file'
 COMPARE, EXPIRE_WITH_CLUSTER = '--check with a cluster', '--expire with a cluster'
 DECISION = '--make-default with --branch'
+NEEDS_KEEP = '--trust-clock is an option of --keep'
 LOCATION = 'blob_store', 'blob_endpoint'        # of referenced blobs
 LIKE_URL = re.compile(r's3:|s3//|[a-z][a-z0-9]*://', re.IGNORECASE)
 # The options that people type as commands.  Others, such as `full`, are likely directory names.
@@ -137,7 +139,7 @@ def parser() -> Parser:
     add = result.add_argument
     add('directory', metavar='DIRECTORY', type=typed(partial(directory, result)),
         help='backup of one cluster: a directory, which is created if needed, or'
-        ' `s3://BUCKET/PREFIX`')
+        ' `s3://BUCKET/PREFIX`; also the value of `NEO_BACKUP`')
     add('--endpoint', metavar='URL', type=typed(parse_endpoint), help='address of the store of each'
         ' `s3://` in this command (default: that of the AWS configuration)')
     add('-m', '--masters', metavar='"HOST:PORT …"', help='addresses of the masters')
@@ -278,8 +280,9 @@ def parse(arguments: list[str] | None,
         reader.error('--lost-store is an option of --lost-blobs')
     if options.make_default and (options.follow or options.dry_run):
         reader.error('--make-default is for a single backup: omit --follow and -n')
-    if options.trust_clock and options.keep is None:
-        reader.error('--trust-clock is an option of --keep')
+    # The backup of a neoserver has its retention period.
+    if options.trust_clock and options.keep is None and not control.directory_of(options.file):
+        reader.error(NEEDS_KEEP)
     if options.interval is None:
         options.interval = BUCKET_INTERVAL if options.bucket and options.follow else 0
     elif not options.follow:

@@ -18,6 +18,7 @@ from ..backup.jobs.deciding import DecisionRequest
 from ..backup.jobs.expiring import ExpiryRequest
 from ..backup.jobs.request import JobRequest
 from ..backup.source.connector import Connector
+from ..backup.store.errors import BackupError
 from ..cli.confirmation import Declined, guard
 from ..cli.console import Console, Stop
 from ..cli.progress import Progress
@@ -28,12 +29,16 @@ from ..history.errors import Interrupted, MigrationError, reason
 from ..local import control
 from ..protocol.types import Bucket
 from ..restoring.list_job import ListRequest
+from ..restoring.site_requests import for_site, is_current
 from ..runtime.system import journal
 from ..runtime.system.output import declare_result
-from ..server.manual_jobs import run_beside_server
+from ..server.manual_jobs import ServerBackup, check_may_change, run_in_pause, server_backup
 from .arguments import keep_private
-from .backup_options import COMPARE, DECISION, EXPIRE_WITH_CLUSTER, connector_of, show_config
+from .backup_options import (COMPARE, DECISION, EXPIRE_WITH_CLUSTER, NEEDS_KEEP, connector_of,
+                             show_config, time_to_keep)
 from .neomigrate import INTERRUPTED
+
+NAMED_FLAGS = 'expire', 'full', 'make-default', 'trust-clock'
 
 
 def is_service() -> bool:
@@ -90,9 +95,39 @@ class BackupProgram:
 
     # -- requests ---------------------------------------------------------------------------------
     def run_job(self, job: str, location: str) -> int:
-        """Run any job but a restore."""
-        volume = control.directory_of(self.options.file)
-        return run_beside_server(self._request(job, location), volume, self.console)
+        """Run any job but a restore.  The location may also be the place of a site."""
+        options = self.options
+        volume = control.directory_of(options.file)
+        server = None
+        if job not in ('--list', '--check', COMPARE):
+            server = server_backup(volume, location, self.access)
+        if server:
+            self._complete_from(server)
+        if options.trust_clock and options.keep is None:
+            raise BackupError(NEEDS_KEEP)
+
+        request = for_site(self._request(job, location), self.console, is_site=bool(server))
+        if not request.changes_backup:
+            return request.run(self.console)
+        check_may_change(request, volume)
+        if server is None or not is_current(request.location, server.place, self.access):
+            return request.run(self.console)
+        if options.follow:
+            raise BackupError('neoserver already backs up into %s continuously: omit --follow'
+                              % server.place)
+        return run_in_pause(request, server, self._command(), self.console, options.yes)
+
+    def _complete_from(self, server: ServerBackup) -> None:
+        options = self.options
+        if self.access.key_file is None:
+            self.access = self.access._replace(key_file=server.key_file)
+        if options.trust_clock and options.keep is None and server.keep:
+            options.keep = time_to_keep(server.keep)
+
+    def _command(self) -> str:
+        """Return how the status of the server names this command."""
+        flags = [flag for flag in NAMED_FLAGS if getattr(self.options, flag.replace('-', '_'))]
+        return ' --'.join(['neobackup', *flags])
 
     def _request(self, job: str, location: str) -> JobRequest:
         options = self.options

@@ -8,10 +8,12 @@ from ..backup.store.errors import BackupError
 from ..cli.confirmation import guard, is_terminal
 from ..cluster.formatting import printable
 from ..cluster.ids import tid_text
+from ..configuration.conf_syntax import UsageError
 from ..restoring.advice import offer_text
 from ..restoring.backups import Backups
 from ..restoring.catalog import Point
 from ..restoring.copier import Copier
+from ..restoring.generations import LatestInDoubt
 from ..restoring.one_object import restore_object
 from ..restoring.places import place_at
 from ..restoring.procedure import Target, execute, plan
@@ -52,11 +54,24 @@ class Command(BackupProgram):
             print('its blob directory is %s' % printable(options.blob_dir))
         return 0
 
+    def backup_to_restore(self, request: Request) -> str:
+        """The command line may name the place of the site, instead of one of its backups."""
+        location: str = self.options.directory
+        place = place_at(location, self.access)
+        # A time is looked up in the earlier clusters even while the first backup is incomplete.
+        is_time_in_directory = request.at and not place.is_bucket
+        if not is_time_in_directory and place.newest() is None:
+            return location
+        try:
+            return place.latest(self.inform, request.may_need_earlier_clusters)
+        except LatestInDoubt as doubt:
+            raise BackupError(doubt.why + ': give the URL of one') from doubt
+        except UsageError as error:
+            raise BackupError(str(error)) from error
+
     def point_to_restore(self, copier: Copier) -> Point:
         options = self.options
-        location = options.directory
-        if options.at and not options.bucket:
-            location = place_at(location, self.access).latest()
+        location = self.backup_to_restore(copier.request)
         chosen = copier.choose(location)
         if isinstance(chosen, Offer):
             # For a script, the refusal may be the only sign that the backup is stale.
@@ -65,7 +80,7 @@ class Command(BackupProgram):
             guard(options, chosen.point.branch.files[-1].cluster, offer_text(chosen),
                   'Restore that transaction instead?')
             return chosen.point
-        if Path(chosen.backup.location) != Path(options.directory):
+        if Path(chosen.backup.location) != Path(location if options.bucket else options.directory):
             self.inform('that state is in the backup of an earlier cluster, %s'
                         % chosen.backup.location)
         if options.at and chosen.tid < options.at[0]:

@@ -34,7 +34,8 @@ REFRESH = ('run `neobackup --restore --refresh` on the backup of production: see
 STAGING = 'remove the backup from the settings of this server, and ' + REFRESH
 NOT_OWN = ('this site is NOT backed up, because it is not the writer of the backup in %(place)s.'
            ' Choose another place. If this is the real site, stop any other server, and run `neoctl'
-           ' resume --accept-data`')
+           ' resume --accept-data`. If the real site is the one in the backup, and is lost, bring'
+           ' it back with `neoctl restore --in-place`')
 VANISHED = ('this site is NOT backed up, because its backup has vanished from %(place)s. Mount its'
             ' disk, or bring the files back from the off-site copy. To begin a new backup there,'
             ' first put that copy out of reach of its script, and run `neoctl resume'

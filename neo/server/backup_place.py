@@ -33,13 +33,14 @@ class BackupPlace:
     """`place` is a directory, or the URL above the generations.  `directory` is the volume.  The
     methods raise FAILURES."""
 
-    def __init__(self, place: str, key_file: str | None, directory: str) -> None:
+    def __init__(self, place: str, key_file: str | None, directory: str,
+                 endpoint: str = '') -> None:
         check_mounted(place)
         self.place = place
-        self.backups = places.place_at(place, Access(key_file))
+        self.backups = places.place_at(place, Access(key_file, endpoint))
         self._key_file = key_file
         self._volume = Volume(directory)
-        self._medium = medium_at(place)
+        self._medium = medium_at(place, endpoint)
         self.writer = Writer(self._medium, directory)
 
     def close(self) -> None:

@@ -47,6 +47,14 @@ class Pause:
             with suppress(control.ControlError):        # the next request reports that
                 self._server.ask(control.RESUME)
 
+    @contextmanager
+    def held(self) -> Iterator[None]:
+        self.begin()
+        try:
+            yield
+        finally:
+            self.end()
+
     def close(self) -> None:
         """Call this before the place is closed."""
         self._standing_in.close()

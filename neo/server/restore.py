@@ -23,6 +23,7 @@ from ..restoring import places
 from ..restoring.catalog import Point
 from ..restoring.dialog import RestoreDialog
 from ..restoring.in_place.cluster_checks import is_corrupt, wait_for_applications
+from ..restoring.in_place.fetched_backup import separate_clusters
 from ..restoring.in_place.point import check_not_future
 from ..restoring.in_place.site_backup import SiteBackup
 from ..restoring.in_place.steps import NOT_THE_TIME, InPlaceRestore, Site, check_source
@@ -95,6 +96,9 @@ class ServerRestore(RestoreDialog):
         return with_file(super().restoring(location, branch, tid, state_only), self._neoctl)
 
     def run(self) -> None:
+        if not separate_clusters(self._backup.backups, self.show, self._options.dry_run,
+                                 self._pause.held):
+            return
         if self._options.dry_run:
             self._record = self._backup.writer.read()
         else:
@@ -270,7 +274,13 @@ class ServerRestore(RestoreDialog):
     def _claim(self) -> None:
         # Before the question, it only completes an earlier restore, and this one may still fail.
         self._is_restored |= self._has_consent
-        self._backup.claim(self._record)
+        # Once another cluster's files are set aside, the place must not count as emptied.
+        description = self._cluster.wait_running(START)
+        cluster_id = description.cluster_id if description else None
+        begins_again = cluster_id is not None and self._backup.backups.is_foreign(cluster_id)
+        if begins_again:
+            self._pause.close()         # a beat would bring the present tenure back
+        self._backup.claim(self._record, renews=begins_again)
 
     def _takeover(self) -> list[str]:
         if self._is_own or self._record is None:

@@ -66,7 +66,7 @@ class ClockGuard:
         if not runs.jump or now >= runs.jump + self._keep:
             return None
         return ('nothing expires until %s, because the clock may be wrong: %.1f days seem to have'
-                ' passed between two backups. If it really is %s now, run this command once with'
+                ' passed between two backups. If it really is %s now, back up or expire once with'
                 ' --trust-clock' % (utc(runs.jump + self._keep), runs.gap / DAY, utc(now)))
 
     def allows(self, now: float, notify: Callable[[str], None]) -> bool:

@@ -18,7 +18,7 @@ from .catalog import Catalog, Stamp
 from .contents import Contents
 from .decisions import Decisions
 from .entries import METADATA, Entry, stored
-from .errors import BackupError, Damaged
+from .errors import BackupError, Busy, Damaged
 from .file_format import (DISCARDED, FORMAT, FORMAT_OF_2_2, Extent, IndexedBlob, Name, Summary,
                           Writer, blobs_in, entries_in, read_entries, read_frames, read_index,
                           read_summary)
@@ -32,6 +32,9 @@ CLAIM = '.cluster'              # ends an empty file in a bucket, which is named
 SETTINGS = '0000-settings'      # names the latest file without transactions, which no extent shows
 UNCATALOGED = 50                # files: a long run adds so many to the catalog at once
 STEP_BYTES, STEP_FILES = 256 * MiB, 1000        # that are removed at once by a chore
+SEVERAL_CLUSTERS = ('%s holds files of several clusters. If you have fetched the backup of a lost'
+                    ' site into it, run `neoctl restore --in-place`. Otherwise, use one directory'
+                    ' for each')
 
 
 class Directory:
@@ -159,8 +162,7 @@ class Directory:
             try:
                 held = stack.enter_context(lock)
             except BlockingIOError:
-                raise BackupError('another neobackup is using %s: stop it, or let it finish'
-                                  % self.path)
+                raise Busy('another neobackup is using %s: stop it, or let it finish' % self.path)
             yield held
 
     # -- contents -----------------------------------------------------------------------------
@@ -186,8 +188,7 @@ class Directory:
             self._update(name)
         self.contents.refresh(sum(file.blobs for file in self.intact.values()))
         if len({file.cluster_id for file in self.intact.values()}) > 1:
-            raise BackupError('%s holds files of several clusters: use one directory for each'
-                              % self.path)
+            raise BackupError(SEVERAL_CLUSTERS % self.path)
         harmed = {name.branch for name, within in self.covered.items() if within} & {
             branch.number for branch in self.branches if branch.problem}
         if harmed:
@@ -218,7 +219,7 @@ class Directory:
                 within = listing[start:place] + listing[place + 1:stop]
                 if within and '.r' not in ''.join(within):
                     self._update(longest)
-                    if longest in self.intact and self.intact[longest].level:
+                    if longest in self.intact and _may_cover(self.intact[longest], within):
                         name, at, self.covered[longest] = longest, stop, within
             yield name
 
@@ -592,3 +593,10 @@ class Directory:
                 self._add_extent(extent)
             return True
         return False
+
+
+def _may_cover(file: Summary, within: list[str]) -> bool:
+    """Return whether these files may have been merged into this one.  Covered files are removed
+    unread, and the first merged file of a new cluster spans all the names of an older cluster."""
+    first_names = filter(None, map(Name.parse, within[:2]))     # one may have only settings
+    return bool(file.level) and not any(name.after < name.last < file.first for name in first_names)

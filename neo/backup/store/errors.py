@@ -29,6 +29,10 @@ class BackupError(MigrationError):
     """A failure with a one-line message."""
 
 
+class Busy(BackupError):
+    """Another process is the writer."""
+
+
 class Damaged(BackupError):
     """One file is corrupt.  Others may be intact."""
 

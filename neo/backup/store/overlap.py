@@ -25,7 +25,8 @@ OWN_DIRECTORY = 'give the backup a directory of its own, preferably on another d
 def _refuse_live_data(path: str) -> None:
     """Raise BackupError if a new backup would be among the files of a database."""
     directory = Path(path).resolve()
-    if any(directory.glob('*.neobackup')):
+    # A restore has moved an earlier backup aside, and left the operator's own files.
+    if any(directory.glob('*.neobackup')) or any(directory.glob('earlier-*/*.neobackup')):
         return
     if any(os.path.exists(parent / '.layout') for parent in (directory, *directory.parents)):
         raise BackupError('%s belongs to a blob directory: %s' % (path, OWN_DIRECTORY))

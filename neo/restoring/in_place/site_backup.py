@@ -8,6 +8,7 @@ from copy import copy
 from transaction.interfaces import TransientError
 from ZODB.POSException import POSError
 
+from ...backup.access import Access
 from ...backup.backup import Backup
 from ...backup.source.connector import Connector
 from ...backup.store.errors import BackupError
@@ -51,7 +52,7 @@ class SiteBackup:
 
     def save(self, location: str) -> bool:
         """Back up the cluster, and let nothing expire.  Report a failure, and return False."""
-        with suppress(OSError, NEOStorageError), self._alone(location):
+        with suppress(OSError, NEOStorageError), alone(location, self._access):
             pass                        # the backup itself reports these errors
         try:
             self._back_up(location)
@@ -72,21 +73,6 @@ class SiteBackup:
                 backup.run()
         console.progress.clear()
 
-    @contextmanager
-    def _alone(self, location: str) -> Iterator[None]:
-        """Wait for the nightly backup.  Raise BackupError if it keeps running."""
-        until = time.monotonic() + BUSY
-        with self._access.opened(location) as directory, ExitStack() as lock:
-            while True:
-                try:
-                    lock.enter_context(directory.alone())
-                    break
-                except BackupError:
-                    if time.monotonic() > until:
-                        raise
-                time.sleep(POLL)
-            yield
-
     # -- the backup of a lost cluster -------------------------------------------------------------
     def is_foreign(self, cluster_id: bytes) -> bool:
         return self.place.is_foreign(cluster_id)
@@ -96,8 +82,24 @@ class SiteBackup:
         backup of another cluster has moved, if there was one."""
         if not (self.place.is_foreign(cluster_id) or self.place.is_moving()):
             return None
-        with self._alone(self.location):
+        with alone(self.location, self._access):
             return self.place.set_aside(cluster_id)
 
     def is_being_set_aside(self) -> bool:
         return self.place.is_moving()
+
+
+@contextmanager
+def alone(location: str, access: Access) -> Iterator[None]:
+    """Wait for the nightly backup.  Raise BackupError if it keeps running."""
+    until = time.monotonic() + BUSY
+    with access.opened(location) as directory, ExitStack() as lock:
+        while True:
+            try:
+                lock.enter_context(directory.alone())
+                break
+            except BackupError:
+                if time.monotonic() > until:
+                    raise
+            time.sleep(POLL)
+        yield

@@ -4,7 +4,7 @@ from contextlib import closing, suppress
 
 from ...backup.access import bucket_at
 from ...backup.medium.bucket import BucketMedium
-from ...backup.store.file_format import Name
+from ...backup.store.file_format import Extent, Name
 from ...client.exception import BucketRefused
 from ...commands.base.connection import Connection
 from ..generations import NAME, Generations
@@ -17,10 +17,24 @@ class SiteBucket(SitePlace):
     is_bucket = True
 
     def _generations(self) -> Generations:
-        return Generations(self.location, self.access.endpoint)
+        return Generations(self.location.rstrip('/'), self.access.endpoint)
 
     def _medium(self) -> closing[BucketMedium]:
         return closing(BucketMedium(bucket_at(self.location, self.access.endpoint)))
+
+    def newest(self) -> str | None:
+        if NAME.fullmatch(self.location.rstrip('/').rpartition('/')[2]):
+            return None
+        with suppress(BucketRefused):   # whoever opens it as a backup reports that
+            if not self._is_backup():
+                for generation in self._generations().written[-1:]:
+                    return generation.url
+        return None
+
+    def _is_backup(self) -> bool:
+        with self._medium() as medium:
+            keys = (listed.key for listed in medium.client.list('0', recursive=False))
+            return any(Extent.parse(key) or Name.parse(key) for key in keys)
 
     def latest_cluster(self) -> str | None:
         for generation in self._generations().written[-1:]:
@@ -53,6 +67,13 @@ class SiteBucket(SitePlace):
 
     def location_for(self, cluster_id: bytes) -> str:
         return self._generations().of(cluster_id).url
+
+    def backup_of(self, cluster_id: bytes) -> str | None:
+        generations = self._generations()
+        own = generations.of(cluster_id)
+        if generations.written and own == generations.next_of(cluster_id):
+            return None
+        return own.url
 
     def own_backup(self, admin: Connection) -> OwnBackup:
         recovery = Recovery(admin, self._generations())

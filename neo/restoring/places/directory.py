@@ -9,18 +9,23 @@ from pathlib import Path
 
 from ...backup.access import Access
 from ...backup.medium.local import LocalMedium
+from ...backup.own_files import is_own
 from ...backup.store.errors import BackupError
 from ...backup.store.file_format import Name
 from ...cluster.ids import time_of
 from ...commands.base.connection import Connection
+from ...disk import makedirs_as_owner
 from ..recovery import describe_running
-from .interface import WRITER, OwnBackup, SitePlace
+from .interface import REPLACED, WRITER, OwnBackup, SitePlace
+from .mixture import Mixture, find, move_new_files
 
 # These end with the beginning of a cluster id.
 EARLIER = 'earlier-%s'          # the backup of a lost cluster
 MOVING = 'moving-%s'            # the same, until it is complete
-OWN_NAME = re.compile('(earlier|moving|replaced)-[0-9a-f]{8}(\\.[0-9]+)?|lock|lost\\+found|'
-                      + WRITER)
+SEPARATING = 'separating-%s'    # the backup of a new cluster, until it has become REPLACED
+ID = '[0-9a-f]' * 8
+OWN_FOLDER = re.compile(r'(earlier|moving|replaced|separating)-%s(\.[0-9]+)?|lost\+found|%s'
+                        % (ID, WRITER))
 
 
 class SiteDirectory(SitePlace):
@@ -32,8 +37,14 @@ class SiteDirectory(SitePlace):
         self._path = Path(location)
 
     # -- reading ----------------------------------------------------------------------------------
+    def newest(self) -> str | None:
+        earlier = self.earlier()
+        if not earlier or _has_files(self._path):
+            return None
+        return earlier[-1]
+
     def latest_cluster(self) -> str | None:
-        for location in self.latest(), *self._path.glob(MOVING % '*'):
+        for location in self.latest(), *self._path.glob(MOVING % ID):
             with self.access.opened(str(location)) as directory:
                 directory.inspect()
                 if directory.any_file and any(name.last for name in directory.intact):
@@ -76,9 +87,9 @@ class SiteDirectory(SitePlace):
 
     def other_layout(self) -> str | None:
         for name in sorted(self.subdirectories(), reverse=True):
-            if not OWN_NAME.fullmatch(name):
+            if not OWN_FOLDER.fullmatch(name):
                 with suppress(PermissionError):
-                    if any(map(Name.parse, os.listdir(self._path / name))):
+                    if _has_files(self._path / name):
                         return str(self._path / name)
         return None
 
@@ -88,6 +99,9 @@ class SiteDirectory(SitePlace):
     # -- the backup of one cluster ----------------------------------------------------------------
     def location_for(self, cluster_id: bytes) -> str:
         return self.location
+
+    def backup_of(self, cluster_id: bytes) -> str | None:
+        return self.location            # it refuses another cluster by itself
 
     def own_backup(self, admin: Connection) -> OwnBackup:
         owner = self._owner()
@@ -117,7 +131,7 @@ class SiteDirectory(SitePlace):
             return directory.any_file.cluster_id if directory.any_file else None
 
     def is_moving(self) -> bool:
-        return any(self._path.glob(MOVING % '*'))
+        return any(self._path.glob(MOVING % ID))
 
     def set_aside(self, cluster_id: bytes) -> str | None:
         """Move the backup of any other cluster into a subdirectory, and return that.  The directory
@@ -125,7 +139,7 @@ class SiteDirectory(SitePlace):
         is_foreign = self.is_foreign(cluster_id)
         if is_foreign and (owner := self._owner()):
             (self._path / (MOVING % owner[:4].hex())).mkdir(exist_ok=True)
-        for moving in self._path.glob(MOVING % '*'):
+        for moving in self._path.glob(MOVING % ID):
             if is_foreign:
                 self._move_into(moving)
             final = moving.rename(self._unused(EARLIER % moving.name.partition('-')[2]))
@@ -140,10 +154,41 @@ class SiteDirectory(SitePlace):
 
     def _move_into(self, moving: Path) -> None:
         """The files of transactions go last: while one is left, no other cluster writes here."""
-        names = [name for name in os.listdir(self._path) if not OWN_NAME.fullmatch(name)]
+        names = [name for name in os.listdir(self._path) if is_own(name)]
         for name in sorted(names, key=lambda name: Name.parse(name) is not None):
             (self._path / name).rename(moving / name)
         LocalMedium(str(moving)).publish(folders=[''])
+
+    # -- two clusters in one backup ---------------------------------------------------------------
+    def mixture(self) -> Mixture | None:
+        if not self._path.exists():
+            return None
+        with self.access.opened(self.location) as directory:
+            found = find(directory)
+        # A mirror may bring back files that were set aside.  The newer cluster is the site then.
+        if found is None or (self._path / (EARLIER % found.lost_id)).exists():
+            return None
+        return found
+
+    def is_separating(self) -> bool:
+        return any(self._path.glob(SEPARATING % ID))
+
+    def separate(self) -> list[str]:
+        if found := self.mixture():
+            target = self._path / (SEPARATING % found.new_id)
+            makedirs_as_owner(target)
+            with self.access.opened(self.location) as directory:
+                move_new_files(directory, found, target)
+        replaced = []
+        for target in sorted(self._path.glob(SEPARATING % ID)):
+            final = target.rename(self._unused(REPLACED % target.name.partition('-')[2]))
+            replaced.append(str(final))
+        LocalMedium(self.location).publish(folders=[''])
+        return replaced
+
+
+def _has_files(path: Path) -> bool:
+    return any(map(Name.parse, os.listdir(path)))
 
 
 def _last_tid(path: Path) -> int:

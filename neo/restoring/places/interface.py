@@ -5,6 +5,7 @@ from typing import NamedTuple
 
 from ...backup.access import Access
 from ...commands.base.connection import Connection
+from .mixture import Mixture
 
 # These are inside the site's place.
 REPLACED = 'replaced-%s'        # what a new cluster had before it was restored, by its id
@@ -30,6 +31,11 @@ class SitePlace(ABC):
         self.access = access
 
     # -- reading ----------------------------------------------------------------------------------
+    @abstractmethod
+    def newest(self) -> str | None:
+        """Return the site's newest backup, complete or not.  Return None if the location is to be
+        taken for a backup itself: it has the files of one, or there is none below it."""
+
     @abstractmethod
     def latest_cluster(self) -> str | None:
         """Return how the id of the site's latest cluster begins, or None if its backups have no
@@ -57,6 +63,10 @@ class SitePlace(ABC):
     @abstractmethod
     def location_for(self, cluster_id: bytes) -> str:
         """Return the backup that this cluster has, or would begin."""
+
+    @abstractmethod
+    def backup_of(self, cluster_id: bytes) -> str | None:
+        """Return the same, unless that would begin a backup beside those of other clusters."""
 
     @abstractmethod
     def own_backup(self, admin: Connection) -> OwnBackup:
@@ -89,3 +99,17 @@ class SitePlace(ABC):
         """Move such a backup out of the way, and return where it is.  The caller keeps the writers
         out."""
         return None
+
+    # -- two clusters in one backup ---------------------------------------------------------------
+    def mixture(self) -> Mixture | None:
+        """Return the files of a lost cluster that were fetched to where a new one has its own."""
+        return None
+
+    def is_separating(self) -> bool:
+        """Return whether a `separate` has not finished."""
+        return False
+
+    def separate(self) -> list[str]:
+        """Move that new cluster's files to where its replaced data would go, and return where that
+        is.  The caller keeps the writers out."""
+        return []

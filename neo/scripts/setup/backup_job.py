@@ -35,6 +35,7 @@ from ...protocol.types import BlobSettings
 from ...restoring import generations
 from ...restoring.dialog import RestoreDialog
 from ...restoring.generations import Generations
+from ...restoring.in_place.fetched_backup import separate_clusters
 from ...restoring.places import place_at
 from ...restoring.recovery import NO_CLUSTER, Recovery
 from ...runtime.security.protection import ProtectionError
@@ -130,7 +131,9 @@ def _restore(options: Namespace) -> int:
     if is_in_bucket(options.url) and options.encryption_key is None:
         options.encryption_key = _key_beside(options.file)
     with closing(RestoreDialog(options)) as dialog:
-        dialog.run()
+        place = place_at(options.url, Access(options.encryption_key))
+        if separate_clusters(place, dialog.show, options.dry_run):
+            dialog.run()
     return 0
 
 

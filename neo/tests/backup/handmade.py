@@ -1,4 +1,6 @@
 """Backup files that are written without a cluster.  Tids are small numbers."""
+import os
+import shutil
 from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
 from typing import Any
@@ -88,3 +90,12 @@ def corrupt(folder: Directory, name: Name) -> None:
     data = bytearray(path_of(folder, name).read_bytes())
     data[START + 5] ^= 1
     path_of(folder, name).write_bytes(data)
+
+
+def fetch(vault: Path, place: Path) -> None:
+    """As `rsync --ignore-existing` does."""
+    def copy_if_missing(source: str, target: str) -> None:
+        if not os.path.exists(target):
+            shutil.copy2(source, target)
+
+    shutil.copytree(vault, place, dirs_exist_ok=True, copy_function=copy_if_missing)

@@ -97,7 +97,7 @@ def test_the_cluster_and_the_backup_share_a_wrong_clock(site: Site) -> None:
         return str(run.log())
 
     assert 'nothing expires until' in back_up('-n')
-    consent, = re.findall(r'360.0 days seem .* run this command once with (\S+)', back_up())
+    consent, = re.findall(r'360.0 days seem .* back up or expire once with (\S+)', back_up())
     record.write_bytes(record.read_bytes().replace(b' ', b' -', 1))
     assert 'nothing expires until' in back_up() and oldest.exists()
     assert 'would remove full backup 1' in back_up('-n', consent) and oldest.exists()

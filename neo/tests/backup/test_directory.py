@@ -82,6 +82,25 @@ def test_files_of_two_clusters_are_refused(folder: Directory) -> None:
         folder.refresh()
 
 
+@pytest.mark.parametrize('has_settings', [False, True])
+def test_a_merged_file_does_not_cover_those_of_an_older_cluster(folder: Directory,
+                                                                has_settings: bool) -> None:
+    """Their names lie within its own, so the writer would remove them unread."""
+    if has_settings:
+        add(folder, summary(0, 0))
+    add(folder, summary(0, 10, cluster_id=b'older'), [])
+    add(folder, summary(0, 110, first=100, level=1), [])
+    with pytest.raises(BackupError, match='several clusters'):
+        Directory(folder.path).inspect()
+
+
+def test_a_merged_file_covers_its_first_transaction_and_the_settings(folder: Directory) -> None:
+    small = [add(folder, summary(0, 0)), add(folder, summary(0, 100, first=100), [])]
+    merged = add(folder, summary(0, 110, first=100, level=1), [])
+    folder.refresh()
+    assert folder.covered_by(merged) == small
+
+
 def test_a_file_that_cannot_be_read_back_is_not_added(folder: Directory) -> None:
     with folder.new_file() as writer, pytest.raises(Damaged, match='cannot be read back'):
         writer._file.write(b'a disk that inserts bytes')

@@ -1,0 +1,32 @@
+"""The first step of a restore if the lost site's backup was fetched only after the deploy."""
+from collections.abc import Callable
+from contextlib import AbstractContextManager, nullcontext, suppress
+
+from ...backup.store.errors import BackupError
+from ...cluster.formatting import count
+from ...cluster.ids import tid_text
+from ..places.interface import SitePlace
+from .site_backup import alone
+
+PREVIEW = ('%s has the backup of a lost cluster, up to %s, and %s of a new one. The restore would'
+           ' first move the latter into a subdirectory. It asks before it changes the cluster')
+MOVED = '%s had the backups of two clusters: that of the new one is now in %s'
+
+
+def separate_clusters(place: SitePlace, say: Callable[[str], None], is_preview: bool,
+                      pause: Callable[[], AbstractContextManager[object]] = nullcontext) -> bool:
+    """Leave only the lost cluster's backup at the top of the place.  Return whether the restore
+    goes on: a preview cannot read it before that."""
+    mixture = None
+    with suppress(BackupError, OSError):        # a restore from elsewhere may not need the place
+        mixture = place.mixture()
+    if is_preview:
+        if mixture:
+            last = max(file.name.last for file in mixture.lost)
+            say(PREVIEW % (place.location, tid_text(last), count(len(mixture.new), 'file')))
+        return mixture is None
+    if mixture or place.is_separating():
+        with pause(), alone(place.location, place.access):
+            for replaced in place.separate():
+                say(MOVED % (place.location, replaced))
+    return True

@@ -1,0 +1,206 @@
+"""What moves in a site's directory: only its own files, and a new cluster's apart from those of a
+lost one that were fetched later."""
+import os
+import sys
+from collections.abc import Callable
+from contextlib import ExitStack, suppress
+from itertools import count
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from ...backup.access import Access
+from ...backup.own_files import is_own
+from ...backup.store.decisions import Decision
+from ...backup.store.directory import SETTINGS, Directory
+from ...backup.store.overlap import SQLITE, refuse_any_blobs
+from ...protocol.types import RestoreEnd
+from ...restoring.places.directory import SiteDirectory
+from ..advice import advised
+from ..backup.handmade import add, fetch, summary
+from ..backup.installation import Installation, job_options, question_in
+from ..backup.sites import fails, succeeds
+from ..server.servers import files_of
+
+LOST = {'cluster_id': b'lost', 'history': b'of lost'}
+NEW = {'cluster_id': b'new!', 'history': b'of new'}
+REPLACED = 'replaced-' + b'new!'.hex()
+
+
+def back_up(path: Path, first: int, *ends: int, **fields: Any) -> None:
+    """The cluster's transactions begin with `first`."""
+    with Directory(str(path)).writing() as folder:
+        for after, last in zip([0, *ends], ends):
+            add(folder, summary(after, last, first=max(first, after + 1) * (after < last),
+                                **fields), [])
+            folder.record_extent()
+
+
+def place_at(path: Path) -> SiteDirectory:
+    return SiteDirectory(str(path), Access())
+
+
+def own_files(path: Path) -> set[str]:
+    return set(filter(is_own, os.listdir(path)))
+
+
+def mix(tmp_path: Path) -> tuple[Path, set[str], set[str]]:
+    """Return the place, and the names of the lost cluster and of the new one."""
+    place, vault = tmp_path / 'place', tmp_path / 'vault'
+    back_up(vault, 1, 10, 20, **LOST)
+    back_up(place, 100, 110, 120, 130, 130, **NEW)
+    with Directory(str(place)).writing() as folder:
+        folder.decisions.add(Decision((1,), {}, 0.0, 120))
+        folder.timelines.add((), [RestoreEnd(b'of new', 100, 100, bytes(16))])
+    damaged, = place.glob('*-%016x-%016x.neobackup' % (110, 120))
+    damaged.write_bytes(b'torn')
+    new = own_files(place)
+    fetch(vault, place)
+    return place, own_files(vault), new
+
+
+# -- other files ----------------------------------------------------------------------------------
+def test_only_the_files_of_the_backup_are_set_aside(tmp_path: Path) -> None:
+    back_up(tmp_path, 1, 10, 10, **LOST)
+    own = own_files(tmp_path)
+    for name in '.snapshot/hourly', 'moving-pictures', 'writer':
+        (tmp_path / name).mkdir(parents=True)
+    for name in 'site.pg_dump', '0000-notes', 'clock.txt', 'cluster.pin':
+        (tmp_path / name).touch()
+    (tmp_path / 'users.sqlite').write_bytes(SQLITE)
+    others = set(os.listdir(tmp_path)) - own
+
+    earlier = place_at(tmp_path).set_aside(b'new!')
+    assert earlier and set(os.listdir(earlier)) == own > {SETTINGS}
+    assert set(os.listdir(tmp_path)) == others | {Path(earlier).name}
+    assert not place_at(tmp_path).is_moving()
+    refuse_any_blobs(Directory(str(tmp_path)).medium)   # the next backup may begin beside them
+
+
+# -- two clusters ---------------------------------------------------------------------------------
+def test_each_cluster_gets_its_own_files(tmp_path: Path) -> None:
+    place, lost, new = mix(tmp_path)
+    assert place_at(place).separate() == [str(place / REPLACED)]
+    assert (own_files(place), own_files(place / REPLACED)) == (lost, new)
+    with Directory(str(place)).reading() as folder:
+        assert folder.current and folder.current.last == 20 and not folder.current.problem
+    assert place_at(place).separate() == []
+
+
+def test_the_records_of_the_lost_cluster_stay(tmp_path: Path) -> None:
+    """It has lived on after the new one began."""
+    place, vault = tmp_path / 'place', tmp_path / 'vault'
+    back_up(vault, 1, 10, 105, 105, 200, **LOST)
+    with Directory(str(vault)).writing() as folder:
+        folder.decisions.add(Decision((1,), {}, 0.0, 10))
+        folder.timelines.add((), [RestoreEnd(b'of lost', 5, 5, bytes(16))])
+    next(vault.glob('*-%016x.neobackup' % 200)).write_bytes(b'torn')
+    back_up(place, 100, 110, **NEW)
+    fetch(vault, place)
+    place_at(place).separate()
+    assert own_files(place) == own_files(vault)
+
+
+def test_a_name_of_both_clusters_costs_no_transaction(tmp_path: Path) -> None:
+    place, vault = tmp_path / 'place', tmp_path / 'vault'
+    for path, fields in (vault, LOST), (place, NEW):
+        back_up(path, 0, 0, **fields)   # only the settings
+    back_up(vault, 1, 10, **LOST)
+    fetch(vault, place)
+    assert place_at(place).separate() == [str(place / REPLACED)]
+    with Directory(str(place)).reading() as folder:
+        assert folder.current and folder.current.last == 10 and not folder.current.problem
+
+
+def test_earlier_replaced_data_stays_apart(tmp_path: Path) -> None:
+    place, _, new = mix(tmp_path)
+    (place / REPLACED).mkdir()
+    assert place_at(place).separate() == [str(place / REPLACED) + '.2']
+    assert own_files(place / (REPLACED + '.2')) == new
+
+
+@pytest.mark.parametrize('case', ['one', 'restored', 'three', 'other site', 'brought back'])
+def test_nothing_moves_unless_it_is_clear_which_cluster_is_new(tmp_path: Path, case: str) -> None:
+    place = tmp_path / 'place'
+    back_up(place, 1, 10, 20, **LOST)
+    others: dict[str, list[tuple[int, dict[str, Any]]]] = {
+        'one': [], 'restored': [(1, NEW)], 'brought back': [(100, NEW)],
+        'three': [(100, NEW), (200, {'cluster_id': b'third'})],
+        'other site': [(100, {**NEW, 'cluster': 'other'})]}
+    for first, fields in others[case]:
+        back_up(tmp_path / str(first), first, first + 50, **fields)
+        fetch(tmp_path / str(first), place)
+    if case == 'brought back':
+        (place / ('earlier-' + b'lost'.hex())).mkdir()
+    before = files_of(place)
+    assert place_at(place).separate() == []
+    assert files_of(place) == before
+
+
+class Killed(BaseException):
+    pass
+
+
+def killed_before(number: int, work: Callable[[], object]) -> bool:
+    """End the work before that many changes of names.  Return whether it had so many."""
+    changes = count()
+
+    def watch(frame: object, event: str, function: object) -> None:
+        if event == 'c_call' and function in (os.rename, os.mkdir) and next(changes) == number:
+            raise Killed
+
+    with suppress(Killed), ExitStack() as stack:
+        stack.callback(sys.setprofile, sys.getprofile())
+        sys.setprofile(watch)
+        work()
+        return False
+    return True
+
+
+def test_the_separation_resumes_after_any_step(tmp_path: Path) -> None:
+    for number in count():
+        place, lost, new = mix(tmp_path / str(number))
+        site = place_at(place)
+        if not killed_before(number, site.separate):
+            break
+        assert site.mixture() or site.is_separating()
+        site.separate()
+        assert (own_files(place), own_files(place / REPLACED)) == (lost, new)
+    assert number > len(new)
+
+
+# -- an installation ------------------------------------------------------------------------------
+@pytest.mark.parametrize('from_vault', [False, pytest.param(True, marks=pytest.mark.release)])
+def test_a_backup_that_was_fetched_after_the_deploy_is_restored(tmp_path: Path,
+                                                                from_vault: bool) -> None:
+    with ExitStack() as stack:
+        site = Installation(tmp_path, stack)
+        site.commit(b'both')
+        site.commit(b'production')
+        production = site.contents()
+        site.back_up()
+        vault = site.folder.rename(tmp_path / 'vault')
+        site.replace()
+        site.commit(b'both')
+        site.commit(b'a new site')
+        site.back_up()
+        fetch(vault, site.folder)
+        mixed = files_of(site.folder)
+
+        advice = advised(fails(site.folder, '-f', site.conf),
+                         'site into it, run `neoctl restore --in-place`')
+        assert 'would first move' in site.restore_in_place('--dry-run')
+        assert files_of(site.folder) == mixed
+        source = ['--from', str(vault)] if from_vault else []
+        said = site.restore_in_place(*job_options(advice), *source)
+        assert question_in(said) and site.contents() == production
+
+        replaced, = site.folder.glob('replaced-*')
+        earlier, = site.folder.glob('earlier-*')
+        site.back_up()
+        for backup in replaced, earlier, site.folder:
+            assert 'nothing is damaged' in succeeds('--check', backup)
+        # A name that `is_own` does not know would stay behind at the next restore.
+        assert set(os.listdir(site.folder)) - own_files(site.folder) == {
+            'lock', replaced.name, earlier.name}
