@@ -268,8 +268,11 @@ class Backup:
         self._directory.give_turn()
 
     def _chores_of_follow(self) -> Generator[None, None, None]:
-        yield from read_marked(self._directory)
-        if time.monotonic() >= self._repair_at or self._directory.contents.marked() != self._marked:
+        marked = self._directory.contents.marked()      # in a bucket, each look is a listing
+        if marked:
+            yield from read_marked(self._directory)
+            marked = self._directory.contents.marked()
+        if time.monotonic() >= self._repair_at or marked != self._marked:
             yield from self._repair_blobs()
         yield from self.chores.run(self.copying.copy_beside)
 

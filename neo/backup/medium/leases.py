@@ -15,12 +15,13 @@ from typing import NamedTuple
 
 from ...client.blobs.bucket.fencing import Fence, Window
 from ...client.blobs.bucket.prefix import BucketClient, Listed
-from ...client.exception import BucketRefused, NEOStorageError
+from ...client.exception import BucketRefused, MissingObject, NEOStorageError
 from ...history.errors import Interrupted
 from .coordination import Coordination, Identity, LeaseLost
 from .interface import UNFINISHED
 
 FOLDER = 'leases/'
+BELL = FOLDER + 'bell'          # an expiry changes it, so that a lone writer lists the leases
 UNFENCED = 'blobs/', UNFINISHED         # named by their bytes or at random, they may arrive late
 WRITE = 'write'                 # its holder alone changes the backup
 EXPIRE = 'expire'               # its holder alone merges and expires, whenever it also has WRITE
@@ -36,6 +37,7 @@ TERM = 60                       # seconds for which others respect a lease after
 RENEWAL = 1 / 4                 # between two renewals
 USABLE = 3 / 4                  # in which changes may arrive; the store has the rest to finish them
 TURN = 1 / 2                    # for which an expiry lets a backup wait
+UNLISTED = 5                    # for which a lone writer relies on the bell
 
 POLL = 1.0                      # seconds between two listings while waiting
 VERSIONS = 100                  # renewals under one key: Object Lock keeps each as a version
@@ -84,6 +86,8 @@ class Leases(Coordination):
         self._keeps_turn_until = self._ignores_stop_until = 0.0
         self._is_writer, self._may_delete = False, True
         self._has_turn = False          # WRITE was announced, and nobody else had it
+        self._bell: bytes | None = None
+        self._has_rung = False          # since the last listing
         self._fence = Fence(self._window_of)
         client.fence_with(self._fence)
 
@@ -216,12 +220,16 @@ class Leases(Coordination):
         first_seen: dict[str, float] = {}
         is_new_backup = kind == WRITE and not self._is_writer and EXPIRE not in self._held
         conflicts = [WRITE, PAUSE] if is_new_backup else [kind]
+        must_ring = kind == WRITE and EXPIRE in self._held
         try:
             while self._expected(*conflicts) or not self._try(kind, *conflicts):
                 if not self._is_writer:
                     self._refuse_rival(conflicts, first_seen)
                 if kind == WRITE and self.has_other_expiry and WAIT not in self._held:
                     self._announce(WAIT)
+                if must_ring:
+                    self._ring()
+                    must_ring = False
                 self._poll()
         finally:
             self._release(WAIT)
@@ -282,7 +290,8 @@ class Leases(Coordination):
         while not ended.wait(pause):
             due = time.monotonic() + interval   # retries use up the lease too
             try:
-                self._renew()
+                if not self._renew_alone():
+                    self._renew()
                 pause = max(0, due - time.monotonic())
             except NEOStorageError:
                 pause = POLL
@@ -293,21 +302,65 @@ class Leases(Coordination):
                           if not (lease.has_lapsed and kind in EXCLUSIVE)]:
                 self._write(leases)
 
+    def _renew_alone(self) -> bool:
+        """Renew without a listing, which costs ten times as much as a GET.  Return False if one is
+        needed.  `_now` stays: by a later time, the old listing would show valid leases as ended."""
+        with self._lock:
+            lease = self._held.get(WRITE)
+            if lease is None or lease.has_lapsed or not self._is_alone():
+                return False
+            sent = time.monotonic()
+            try:
+                self._client.put(lease.next_key(), b'', is_patient=False)
+                stamp = self._client.modified(lease.keys[-1])
+                if stamp is None or stamp <= lease.stamp:
+                    return False
+                self._note_renewal(lease, sent, stamp)
+                self._hear_bell()
+            except (BucketRefused, MissingObject):
+                return False
+            return not self._has_rung
+
+    def _is_alone(self) -> bool:
+        """Return whether this is a backup for which a recent listing has nothing to wait for."""
+        if not self._has_turn or len(self._held) > 1:
+            return False
+        if self._has_rung or self._others(WRITE, EXPIRE):
+            return False
+        return self._is_quiet() and time.monotonic() < self._now_seen + UNLISTED * self._term
+
+    def _hear_bell(self) -> None:
+        try:
+            bell = self._client.get(BELL)
+        except MissingObject:
+            bell = self._ring()         # some credentials need a listing to see that it is missing
+        self._has_rung = bell != self._bell
+        self._bell = bell
+
+    def _ring(self) -> bytes:
+        bell = os.urandom(8).hex().encode()
+        self._client.put(BELL, bell, is_patient=False)
+        return bell
+
+    def _note_renewal(self, lease: Lease, sent: float, stamp: float) -> None:
+        if lease.stamp and stamp > lease.stamp + USABLE * self._term:
+            lease.has_lapsed = True
+        else:
+            lease.sent, lease.stamp = sent, stamp
+
     def _write(self, leases: list[Lease]) -> None:
         sent = time.monotonic()
         for lease in leases:
             self._client.put(lease.next_key(), b'', is_patient=False)
         listing = list(self._client.list(FOLDER))
+        self._has_rung = False
         stamps = {listed.key: listed.modified for listed in listing}
         for lease in leases:
             stamp = stamps.get(lease.keys[-1])
             if stamp is None:
                 raise BucketRefused('%s does not list an object that was just written. Backups need'
                                     ' a store with strong consistency' % self._url)
-            if lease.stamp and stamp > lease.stamp + USABLE * self._term:
-                lease.has_lapsed = True
-            else:
-                lease.sent, lease.stamp = sent, stamp
+            self._note_renewal(lease, sent, stamp)
             self._listing, self._now, self._now_seen = listing, stamp, time.monotonic()
 
     def _release(self, *kinds: str) -> None:

@@ -38,6 +38,7 @@ class Pinning:
         self._needs: dict[Name, set[bytes]] = {}        # the buckets that each file refers to
         self.references = flags.is_set(self._directory, CHOICE)
         self._is_named = flags.is_set(self._directory, self._name + PIN)
+        self._has_names = bool(pin_names(directory))    # its own, or those of an original
         self.was_unpinned = False
         self.is_needed = False          # references were seen, whatever has become of NAME.pin
 
@@ -70,7 +71,7 @@ class Pinning:
 
     def _pin(self, client: BucketClient, files: list[Name]) -> None:
         flags.change(self._directory, self._name + PIN, True)
-        self._is_named = True
+        self._is_named = self._has_names = True
         if pins.read(client, self._name) is None:
             is_needed = True
             with suppress(Damaged):
@@ -117,7 +118,7 @@ class Pinning:
         """Confirm the rounds that are due, and remove the pins once nothing needs them.  No other
         chore may be running.  Raises an error of the bucket, or BackupError."""
         directory, current = self._directory, self._directory.current
-        if current is not None and (self.references or self.is_needed or pin_names(directory)):
+        if current is not None and (self.references or self.is_needed or self._has_names):
             buckets = {**buckets_of(directory), **{bucket.id: bucket for bucket in state.buckets}}
             for bucket in state.forgotten:
                 buckets.pop(bucket.id, None)
@@ -158,7 +159,7 @@ class Pinning:
             self.is_needed = False
             for name in pin_names(self._directory):
                 flags.change(self._directory, name + PIN, False)
-            self._is_named = False
+            self._is_named = self._has_names = False
             self._notify('%s no longer references any blob: its pin was removed'
                          % self._directory.path)
 

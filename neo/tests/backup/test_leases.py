@@ -222,3 +222,55 @@ def test_no_second_backup_takes_the_turn_that_a_follower_has_given(proxy: Faulty
         finally:
             slow.release()
         assert turn.result()
+
+
+def wait_for_renewals(proxy: FaultyStore, count: int) -> None:
+    before = proxy.count('PUT', FOLDER + leases.WRITE)
+    wait_for(lambda: proxy.count('PUT', FOLDER + leases.WRITE) >= before + count, 'renewals')
+
+
+@pytest.mark.long
+@pytest.mark.parametrize('kind', [SeaweedFS, MinIO, Garage])
+def test_a_lone_writer_renews_without_listings_until_an_expiry_rings(kind: type[S3Server]) -> None:
+    bucket = new_prefix(running(kind))
+    with FaultyStore(bucket.endpoint) as proxy, ThreadPoolExecutor() as pool:
+        writer, client = process(bucket, proxy, SHORT)
+        expiry, _ = process(bucket)
+
+        def expire() -> None:
+            with expiry.expiring():
+                pass
+
+        with writer.writing():
+            wait_for_renewals(proxy, 3)
+            listings = proxy.count('GET', 'list-type')
+            wait_for_renewals(proxy, 4)
+            client.put('file', b'')     # the last listing is too old to sign this
+            assert proxy.count('GET', 'list-type') == listings
+
+            expiring = pool.submit(expire)
+            wait_for(writer.give_turn, 'the turn of the expiry', SHORT)
+            expiring.result()
+
+
+@pytest.mark.long
+def test_a_lone_writer_notices_a_lapse_by_the_date_of_its_lease(proxy: FaultyStore) -> None:
+    def date_later(exchange: Exchange) -> None:
+        exchange.forward()
+        exchange.answer_headers['last-modified'] = 'Fri, 01 Jan 2100 00:00:00 GMT'
+
+    writer, client = process(new_prefix(), proxy, SHORT)
+    with writer.writing():
+        proxy.inject(date_later, 'HEAD', times=1)
+        wait_for(lambda: proxy.count('GET', leases.BELL), 'a renewal')
+        with pytest.raises(LeaseLost):
+            client.put('file', b'')
+
+
+@pytest.mark.long
+def test_a_writer_that_may_not_read_its_lease_lists_it(proxy: FaultyStore) -> None:
+    writer, client = process(new_prefix(), proxy, SHORT)
+    proxy.inject(denied, 'HEAD')
+    with writer.writing():
+        wait_for(lambda: proxy.count('HEAD') >= 8, 'one term')
+        client.put('file', b'')

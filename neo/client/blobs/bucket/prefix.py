@@ -4,6 +4,7 @@ from collections import Counter
 from collections.abc import Callable, Container, Iterable, Iterator, Sequence
 from contextlib import closing, suppress
 from copy import copy
+from email.utils import parsedate_to_datetime
 from functools import partial
 from hashlib import sha256
 from itertools import islice
@@ -141,6 +142,16 @@ class BucketClient:
             return int(self._get(
                 key, lambda s3: s3.head_object(**self._address(key)))['ContentLength'])
         except MissingObject:
+            return None
+
+    def modified(self, key: str) -> float | None:
+        """Return the time of an object in whole seconds, or None if the store does not say.  This
+        is cheaper than a listing.  Raises MissingObject."""
+        answer = self._get(key, lambda s3: s3.head_object(**self._address(key)))
+        try:
+            text = answer['ResponseMetadata']['HTTPHeaders']['last-modified']
+            return parsedate_to_datetime(text).timestamp()
+        except (KeyError, ValueError):
             return None
 
     def _get(self, key: str, attempt: Callable[[Any], Any], scope: Scope | None = None,

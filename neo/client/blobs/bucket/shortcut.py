@@ -32,7 +32,7 @@ class Route(NamedTuple):
 
 class Shortcut:
     """Stands in for a boto3 client, and raises the same errors.  Its own answers have only FIELDS,
-    ContentLength and Body.  They fire no events: `note_answer` gets each of them."""
+    ContentLength, the HTTPHeaders and Body.  They fire no events: `note_answer` gets each one."""
 
     def __init__(self, client: Any, credentials: Any, fence: Fence | None,
                  note_answer: Callable[[dict[str, Any]], None]) -> None:
@@ -111,7 +111,7 @@ def _note_route(request: Any, **_: Any) -> None:
 def _success(method: str, response: Any) -> dict[str, Any]:
     headers = response.headers
     answer = {field: headers[header] for field, header in FIELDS.items() if header in headers}
-    answer['ResponseMetadata'] = {'HTTPStatusCode': response.status_code}
+    answer['ResponseMetadata'] = {'HTTPStatusCode': response.status_code, 'HTTPHeaders': headers}
     if 'Content-Length' in headers:
         answer['ContentLength'] = int(headers['Content-Length'])
     if method == 'GET':
