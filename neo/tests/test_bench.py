@@ -132,6 +132,12 @@ def test_restores():
     assert len(found['NEO']) == 6 and min(found['NEO'].values()) > 0
 
 
+@only_in_test_long
+def test_costs():
+    found = json.loads(bench('--costs', '--json'))['NEO']
+    assert len(found) == 7 and min(found.values()) > 0
+
+
 def test_the_scaling_table():
     """This test starts the tool as its users do."""
     has_links = shutil.which('cc') and can_link()
