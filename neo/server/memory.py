@@ -1,5 +1,5 @@
-"""Keeps the C library from holding on to the memory that the processes of a neoserver have freed.
-Only glibc has these functions."""
+"""Keeps the C library from holding on to the memory that the processes of a neoserver, and its
+restore, have freed.  Only glibc has these functions."""
 import ctypes
 from contextlib import suppress
 

@@ -12,6 +12,7 @@ from ...protocol.limits import MiB
 
 Key = TypeVar('Key', bound=Hashable)
 FILES, BYTES = 16, 16 * MiB     # that are read ahead at most
+SPARE = 2 * MiB                 # bytes of other files that are kept, such as those just read
 LINGER = .5                     # seconds that an idle thread waits for another file
 Pieces = Future[list[bytes]]
 
@@ -100,22 +101,26 @@ class ReadAhead(Generic[Key]):
                 self._window = min(FILES, 2 * self._window)
             elif size <= BYTES:
                 self._window = max(1, self._window // 2)
+            needed = size if task else 0
             for order in self._orders:
                 if key in order.places:
                     start = order.places[key] + 1
-                    self._start(order.files[start:start + self._window])
+                    needed += self._start(order.files[start:start + self._window])
                     break
             if task:
                 self._tasks[key, size] = task           # it may be verified first, and then read
-            while len(self._tasks) > 4 * FILES or sum(size for _, size in self._tasks) > 2 * BYTES:
+            most = min(needed + SPARE, 2 * BYTES)
+            while len(self._tasks) > 4 * FILES or sum(size for _, size in self._tasks) > most:
                 del self._tasks[next(iter(self._tasks))]
             return task
 
-    def _start(self, files: list[tuple[Key, int]]) -> None:
-        room = BYTES
+    def _start(self, files: list[tuple[Key, int]]) -> int:
+        """Return the bytes of those that there is room for."""
+        total = 0
         for file in files:
-            room -= file[1]
-            if room < 0:
+            if total + file[1] > BYTES:
                 break
+            total += file[1]
             started = self._tasks.pop(file, None)       # it becomes the newest
             self._tasks[file] = started or self._readers.start(partial(self._read, *file))
+        return total

@@ -40,6 +40,7 @@ from ...restoring.places import place_at
 from ...restoring.recovery import NO_CLUSTER, Recovery
 from ...runtime.security.protection import ProtectionError
 from ...runtime.system.output import declare_result, program
+from ...server import memory
 from ...server import restore as server_restore
 from ...setup.bundles.backup_secrets import KEY
 from ...setup.install.bucket_backup import restore_advice
@@ -126,6 +127,7 @@ def _probe_blob_store(blobs: BlobSettings) -> None:
 def _restore(options: Namespace) -> int:
     keep_private()
     if directory := control.directory_of(options.file):
+        memory.use_one_arena()
         server_restore.run(options, directory)
         return 0
     if is_in_bucket(options.url) and options.encryption_key is None:

@@ -346,7 +346,11 @@ def _of_answer(url: str, message: str, answer: dict[str, Any]) -> NEOStorageErro
 def _shared_loader(path: str | None) -> Any:
     """Each session would take 0.1 s to load its own copy of botocore's description of S3."""
     from botocore.loaders import create_loader
-    return create_loader(path)
+
+    from .descriptions import LeanFiles
+    loader = create_loader(path)
+    loader.file_loader = LeanFiles(loader.file_loader)
+    return loader
 
 
 def _parse_time(value: Any) -> Any:
