@@ -12,9 +12,9 @@ def test_clients_for_buckets_and_credentials_stay_the_same(service: str, region:
     sessions = pytest.importorskip('botocore.session')
     lean = sessions.Session()
     lean.register_component('data_loader', _shared_loader(None))
-    ours, theirs = [
-        session.create_client(service, region, aws_access_key_id='a', aws_secret_access_key='b').meta
-        for session in (lean, sessions.Session())]
+    keys = {'aws_access_key_id': 'a', 'aws_secret_access_key': 'b'}
+    ours = lean.create_client(service, region, **keys).meta
+    theirs = sessions.Session().create_client(service, region, **keys).meta
     assert ours.service_model.endpoint_prefix in SERVICES
     assert (ours.endpoint_url, ours.region_name) == (theirs.endpoint_url, theirs.region_name)
     assert ours.config.signature_version == theirs.config.signature_version

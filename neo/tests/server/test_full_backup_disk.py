@@ -1,4 +1,4 @@
-"""A neoserver whose backup has filled a disk of its own."""
+"""A neoserver whose backup has filled its disk."""
 from contextlib import closing, suppress
 from pathlib import Path
 from types import SimpleNamespace
@@ -6,6 +6,7 @@ from types import SimpleNamespace
 import pytest
 
 from ...backup.store.errors import BackupError
+from ...protocol.limits import MiB
 from ..backup.filling import DISK, SIZE, Editor, let_expire
 from ..backup.sites import Site
 from ..daemons import DEADLINE, wait_for
@@ -14,20 +15,55 @@ from ..full_disk import SmallDisk
 pytestmark = pytest.mark.release
 
 
+def site_of(server, directory):
+    site = Site(SimpleNamespace(client=server.storage), directory)
+    site.folder = Path(server.variables['BACKUP'])
+    return site
+
+
+def write_packed_history(server, editor):
+    """Return the tid of the first file that knows of the pack."""
+    for _ in range(8):
+        editor.edit(is_old=True)
+        server.wait_backup()
+    editor.pack()
+    tid = editor.edit(is_old=True)
+    server.wait_backup()
+    return tid
+
+
+def test_it_expires_while_it_is_paused_on_the_disk_of_the_database(new_server, tmp_path):
+    def is_small():
+        with suppress(FileNotFoundError):
+            return sum(file.stat().st_size for file in site.files()) < 8 * SIZE
+
+    with closing(SmallDisk(tmp_path / 'disk', 600 * MiB)) as disk:
+        (tmp_path / 'disk/backup').mkdir()
+        server = new_server('disk/volume', BACKUP=tmp_path / 'disk/backup', KEEP='1h').start()
+        site = site_of(server, tmp_path)
+        with closing(site.storage):
+            editor = Editor(site)
+            horizon = write_packed_history(server, editor)
+            last = editor.edit()
+            server.wait_backup()
+        server.stop()
+        let_expire(str(site.folder), horizon)
+        assert not is_small()
+        disk.resize(250 * MiB)
+        server.start().wait_status('it is paused, because only')
+        wait_for(is_small, 'the expiry')
+        for tid in horizon, last:
+            assert site.restored('--at', hex(tid)) == editor.states[tid]
+
+
 @pytest.mark.parametrize('restarts', [False, True])
 def test_it_expires_and_catches_up_by_itself(new_server, tmp_path, restarts):
     with closing(SmallDisk(tmp_path / 'disk', DISK)) as disk:
         server = new_server('volume', BACKUP=disk.folder, KEEP='1h').start()
-        site = Site(SimpleNamespace(client=server.storage), tmp_path)
-        site.folder = Path(disk.folder)
+        site = site_of(server, tmp_path)
         with closing(site.storage):
             editor = Editor(site)
-            for _ in range(8):
-                editor.edit(is_old=True)
-                server.wait_backup()
-            editor.pack()
-            horizon = editor.edit(is_old=True)
-            server.wait_backup()
+            horizon = write_packed_history(server, editor)
             while disk.free() > DISK // 10 + 3 * SIZE:
                 editor.edit()
                 server.wait_backup()
