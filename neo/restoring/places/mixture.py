@@ -34,6 +34,8 @@ class Mixture(NamedTuple):
         there.  The lost one may have lived on beside it."""
         if any(file.name.last == tid for file in self.lost):
             return False
+        if any(name.last == tid for name in self.damaged_of_new()):
+            return True
         return _first_tid(self.new) <= tid <= max(file.name.last for file in self.new)
 
     def damaged_of_new(self) -> list[Name]:
@@ -47,9 +49,9 @@ def find(directory: Directory) -> Mixture | None:
     that was restored from the other began with the same transaction: it may well be the site."""
     names = list(filter(None, map(Name.parse, directory.medium.names())))
     # Nearly always there is one cluster, with thousands of files.  Each cluster has a first one.
-    first_files, _ = _read(directory, [name for name in names if not name.after])
+    first_files, damaged = _read(directory, [name for name in names if not name.after])
     last_file, _ = _read(directory, names[-1:])
-    if len({file.cluster_id for file in first_files + last_file}) < 2:
+    if len({file.cluster_id for file in first_files + last_file}) < 2 and not damaged:
         return None
 
     intact, damaged = _read(directory, names)

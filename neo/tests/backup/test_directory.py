@@ -101,6 +101,13 @@ def test_a_merged_file_covers_its_first_transaction_and_the_settings(folder: Dir
     assert folder.covered_by(merged) == small
 
 
+def test_only_a_merged_file_covers_others(folder: Directory) -> None:
+    add(folder, summary(0, 1))
+    add(folder, summary(0, 2))
+    folder.refresh()
+    assert not folder.covered
+
+
 def test_a_file_that_cannot_be_read_back_is_not_added(folder: Directory) -> None:
     with folder.new_file() as writer, pytest.raises(Damaged, match='cannot be read back'):
         writer._file.write(b'a disk that inserts bytes')

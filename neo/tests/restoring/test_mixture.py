@@ -12,10 +12,12 @@ import pytest
 
 from ...backup.access import Access
 from ...backup.own_files import is_own
+from ...backup.store.contents import PIECE
 from ...backup.store.decisions import Decision
 from ...backup.store.directory import SETTINGS, Directory
 from ...backup.store.overlap import SQLITE, refuse_any_blobs
 from ...protocol.types import RestoreEnd
+from ...restoring.places import mixture
 from ...restoring.places.directory import SiteDirectory
 from ..advice import advised
 from ..backup.handmade import add, fetch, summary
@@ -170,6 +172,31 @@ def test_the_separation_resumes_after_any_step(tmp_path: Path) -> None:
     assert number > len(new)
 
 
+@pytest.mark.parametrize('ends', [(0, 110), (120, 130)])
+def test_a_damaged_file_goes_with_its_neighbors(tmp_path: Path, ends: tuple[int, int]) -> None:
+    place, vault = tmp_path / 'place', tmp_path / 'vault'
+    back_up(vault, 1, 10, **LOST)
+    back_up(place, 100, 110, 120, 130, **NEW)
+    next(place.glob('*-%016x-%016x.neobackup' % ends)).write_bytes(b'torn')
+    fetch(vault, place)
+    place_at(place).separate()
+    assert own_files(place) == own_files(vault)
+
+
+def test_the_first_file_of_the_lost_cluster_may_be_damaged(tmp_path: Path) -> None:
+    place, lost, _ = mix(tmp_path)
+    next(place.glob('*-%016x-%016x.neobackup' % (0, 10))).write_bytes(b'torn')
+    place_at(place).separate()
+    assert own_files(place) == lost
+
+
+def test_a_blob_is_copied_where_it_cannot_be_linked(tmp_path: Path) -> None:
+    data = os.urandom(PIECE + 1)
+    (tmp_path / 'blob').write_bytes(data)
+    mixture._copy(Directory(str(tmp_path)), 'blob', 'below/copy')
+    assert (tmp_path / 'below/copy').read_bytes() == data
+
+
 # -- an installation ------------------------------------------------------------------------------
 @pytest.mark.parametrize('from_vault', [False, pytest.param(True, marks=pytest.mark.release)])
 def test_a_backup_that_was_fetched_after_the_deploy_is_restored(tmp_path: Path,
@@ -204,3 +231,20 @@ def test_a_backup_that_was_fetched_after_the_deploy_is_restored(tmp_path: Path,
         # A name that `is_own` does not know would stay behind at the next restore.
         assert set(os.listdir(site.folder)) - own_files(site.folder) == {
             'lock', replaced.name, earlier.name}
+
+
+@pytest.mark.release
+def test_both_clusters_keep_their_blobs(tmp_path: Path) -> None:
+    with ExitStack() as stack:
+        site = Installation(tmp_path, stack)
+        site.commit(b'both')
+        site.back_up()
+        vault = site.folder.rename(tmp_path / 'vault')
+        site.replace()
+        site.commit(b'both')
+        site.commit(b'a new site')
+        site.back_up()
+    fetch(vault, site.folder)
+    replaced, = place_at(site.folder).separate()
+    for backup in replaced, site.folder:
+        assert 'nothing is damaged' in succeeds('--check', backup)

@@ -48,6 +48,9 @@ def test_commands_that_write_pause_the_backup(new_server, backup, tmp_path):
     with closing(control.Control(str(server.directory))) as other_command:
         other_command.ask(control.PAUSE)        # so any further pause is refused
         assert control.BUSY in server.run('neobackup', backup, status=1)
+        expire = 'neobackup', '--expire', backup, '--keep', '30d'
+        assert control.BUSY in server.run(*expire, status=1)
+        server.run(*expire, '-n')
         server.run('neobackup', tmp_path / 'elsewhere')
         server.run('neobackup', backup, '--keep', '30d', '-n')
         assert 'omit --follow' in server.run('neobackup', backup, '--follow', status=1)
