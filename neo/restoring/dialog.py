@@ -6,7 +6,6 @@ import time
 from argparse import Namespace
 from contextlib import suppress
 from dataclasses import replace
-from functools import partial
 
 from transaction.interfaces import TransientError
 from ZODB.POSException import POSError
@@ -18,7 +17,7 @@ from ..cli.console import Console, Stop
 from ..cli.identity import portrait
 from ..cli.job_pipe import NeedsOperator, ask
 from ..cli.progress import Progress
-from ..client.exception import ClusterUnavailable, StorageClosed
+from ..client.exception import StorageClosed
 from ..cluster.formatting import printable
 from ..cluster.ids import tid_text
 from ..commands.base.connection import connection_by_file, settings_by_file
@@ -27,6 +26,7 @@ from ..configuration.conf_syntax import UsageError
 from ..copying.patience import IF_DAMAGED, SEE_LOGS, GaveUp, Patience
 from ..copying.plan import Plan as CopyOptions
 from ..history.errors import Interrupted, MigrationError, reason
+from ..protocol.packets import DescribeCluster
 from .advice import offer_text
 from .backups import Backups
 from .catalog import Point
@@ -35,7 +35,7 @@ from .generations import Generations
 from .in_place.cluster_checks import is_corrupt
 from .in_place.steps import InPlaceRestore, Site
 from .new_cluster import NewCluster
-from .outage import wait_for_cluster
+from .outage import Watch
 from .overview import listing
 from .procedure import Plan, execute, plan
 from .recovery import NO_CLUSTER
@@ -61,6 +61,8 @@ class RestoreDialog:
         self._console = Console('neobackup', Progress(sys.stderr), Stop(), self.show, self.show,
                                 self._unavailable, _refuse)
         self._patience = Patience(self._console.progress)
+        self._watch = Watch(connection_by_file(options.file), self._console.progress,
+                            self._connect.interrupt, self._check_worth_waiting)
         self._backups = Backups(Access(options.encryption_key), self._console, state=self._state)
         self._copier = Copier(
             Request(options.at, options.branch),
@@ -109,7 +111,8 @@ class RestoreDialog:
     def _run(self, restore: InPlaceRestore) -> None:
         # An empty question only shows that neoctl is still there.  Otherwise, Ctrl-C would
         # leave this job waiting, and its machine locked.
-        restore.run(self._ask_for_consent, check_wanted=lambda: ask([]))
+        with self._watch.guarding():
+            restore.run(self._ask_for_consent, check_wanted=lambda: ask([]))
 
     def _ask_for_consent(self, plan: Plan) -> None:
         ask(['\n'.join(plan.risks), portrait(self._admin.describe())])
@@ -151,7 +154,8 @@ class RestoreDialog:
             return
 
         try:
-            report = execute(planned, lambda plan: self._check_accepted(plan, target))
+            with self._watch.guarding():
+                report = execute(planned, lambda plan: self._check_accepted(plan, target))
         except GaveUp as error:
             raise UsageError('the restore of %s has not finished, because %s. Keep the applications'
                              ' stopped. %s' % (url, error, SEE_LOGS)) from error
@@ -208,15 +212,14 @@ class RestoreDialog:
         return shlex.join([location, '--encryption-key', key_file] if key_file else [location])
 
     def _unavailable(self, error: Exception) -> None:
-        self._check_worth_waiting(error)
-        self._patience.check(error)
-        self.show('trying again: %s' % reason(error))
-        if isinstance(error, ClusterUnavailable):
-            wait_for_cluster(self._admin, partial(self._check_worth_waiting, error))
-
-    def _check_worth_waiting(self, error: Exception) -> None:
         if self._console.stop():
             raise Interrupted
+        if not self._watch.is_verifying:
+            self._patience.check(error)
+        self.show('trying again: %s' % reason(error))
+
+    def _check_worth_waiting(self, description: DescribeCluster.Answer) -> None:
+        """Raise GaveUp if more is known than the description says.  Another thread calls this."""
 
 
 def _refuse(cluster: str, loss: str) -> None:

@@ -22,6 +22,7 @@ from ..backup.store.errors import BackupError
 from ..cli.confirmation import Declined, guard
 from ..cli.console import Console, Stop
 from ..cli.progress import Progress
+from ..client.exception import OutcomeUnknown
 from ..cluster.formatting import printable
 from ..copying.patience import IF_DAMAGED, SEE_LOGS, GaveUp, Patience
 from ..disk import precreate_as_owner
@@ -72,9 +73,11 @@ class BackupProgram:
                 return show_config(options)
             self._open_log()
             return work()
-        except GaveUp as error:
-            self.notify('the restore has not finished, because %s. %s. %s'
-                        % (error, SEE_LOGS, IF_DAMAGED), logging.ERROR)
+        except (GaveUp, OutcomeUnknown) as error:
+            text = reason(error)
+            if options.restore and options.object is None:
+                text = 'the restore has not finished: %s. %s. %s' % (text, SEE_LOGS, IF_DAMAGED)
+            self.notify(text, logging.ERROR)
             return 1
         except (MigrationError, POSError, TransientError, LockError, OSError, ValueError,
                 Declined) as error:

@@ -83,7 +83,7 @@ def _fit(size: Size, blobs: BlobSettings, disks: Disks, keeps_files: bool) -> Fi
         return Fit(True)
     freed = disks.reserve if keeps_files else disks.files
     backup = disks.backup
-    if backup and backup.id == volume.id:
+    if backup:                          # it counts only if it is on the same disk
         backup = backup._replace(free=backup.free + freed)
     free = max(0, volume.free + freed - FREE_SPACE_RESERVE)
     rooms = [Room('S1', free, DiskUse(volume.size, free, 0, 0, PRICING, volume.id))]

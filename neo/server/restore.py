@@ -9,7 +9,7 @@ from pathlib import Path
 
 from ..cli.identity import applications_of, portrait
 from ..cli.job_pipe import ask
-from ..client.exception import ClusterUnavailable, NEOStorageError
+from ..client.exception import NEOStorageError
 from ..cluster.ids import tid_text, utc
 from ..cluster.monitoring.health import is_restoring
 from ..commands.base.locking import locked
@@ -81,6 +81,7 @@ class ServerRestore(RestoreDialog):
         self._planner = Planner(self._copier, self._volume, backup.place)
         self._record: Record | None = None      # as it was when no other server was writing
         self._is_own = False
+        self._was_damaged = False               # when the present attempt began
         self._has_consent = self._is_restored = self._has_new_files = False
         self._neoctl = server.ask(control.DESCRIBE)['neoctl']
 
@@ -212,7 +213,8 @@ class ServerRestore(RestoreDialog):
                 if isinstance(error, GaveUp):
                     raise self._unfinished(error) from error
                 raise
-            self.show(reason(error.__cause__ or error) if restore.begun else _why(error))
+            if not restore.begun or isinstance(error, GaveUp):  # otherwise, it has said why
+                self.show(_why(error))
             if restore.begun:
                 self._continue_on_new_files(restore.begun.point, findings)
             else:
@@ -263,13 +265,13 @@ class ServerRestore(RestoreDialog):
         if is_damaged and not self._has_new_files and not self._obstacle(Findings(is_damaged=True)):
             raise UsageError('the storage has met damage')
 
-    def _check_worth_waiting(self, error: Exception) -> None:
-        """The server knows more than the admin node about a storage that has exited."""
-        super()._check_worth_waiting(error)
-        if self._volume.is_damaged and not self._obstacle(Findings(is_damaged=True)):
+    def _new_attempt(self, point: Point | None = None) -> InPlaceRestore:
+        self._was_damaged = self._volume.is_damaged
+        return super()._new_attempt(point)
+
+    def _check_worth_waiting(self, description: DescribeCluster.Answer) -> None:
+        if self._volume.is_damaged and not self._was_damaged and not _has_other_nodes(description):
             raise KeepsExiting('the storage has exited, because ' + DAMAGED)
-        if isinstance(error, ClusterUnavailable) and self._is_failing():
-            raise KeepsExiting('a node exits again and again')
 
     def _claim(self) -> None:
         # Before the question, it only completes an earlier restore, and this one may still fail.

@@ -26,6 +26,11 @@ class Connector:
             **self._settings))
         return self._latest
 
+    def interrupt(self) -> None:
+        """Close the latest client, which ends its waits in other threads."""
+        if self._latest:
+            self._latest.storage.close()
+
     def state(self) -> State | None:
         """Return the state of the cluster, if a client was opened."""
         return self._latest.read_state() if self._latest else None

@@ -1,6 +1,5 @@
 """A copy outlasts the outages of a cluster: whatever goes through here is repeated after one."""
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import contextmanager
 from operator import attrgetter
 from typing import Any, TypeVar
 
@@ -33,17 +32,6 @@ class ClusterClient:
                 return method(*arguments)
             except TransientError as error:
                 self.unavailable(error)
-
-    @contextmanager
-    def reporting_after(self, seconds: float) -> Iterator[None]:
-        """Call `unavailable` after a shorter wait.  Only calls that are retried may be made."""
-        core = self.internals.access.core
-        before = core.wait_timeout
-        core.wait_timeout = min(seconds, before)
-        try:
-            yield
-        finally:
-            core.wait_timeout = before
 
     def resume(self, read: Callable[[int], Iterable[T]], start: int,
                key: Callable[[T], int] = attrgetter('tid')) -> Iterator[T]:

@@ -16,8 +16,6 @@ from ...protocol.packets import BeginRestore, PlanRestore
 from ...protocol.types import BackupPoint, HoldKind, RestoredFrom, RestorePlan, Room
 from ..procedure import Unchanged
 
-# Seconds after which to look why a truncation has not ended: a damaged page stops its storage.
-TRUNCATION = 5.0
 CHANGED = ('cluster %s has changed meanwhile, and was not restored. Stop the applications, and'
            ' repeat this command')
 
@@ -115,8 +113,7 @@ class ReplacedCluster:
         if appends and not self._ask(PlanRestore(None)).can_append:
             raise BackupError(CHANGED % self.entries.name)
         try:
-            with self._client.reporting_after(TRUNCATION):
-                self._client.ask(BeginRestore(plan, before.history, before.last, kept, appends))
+            self._client.ask(BeginRestore(plan, before.history, before.last, kept, appends))
         except RequestRefused as error:
             raise Unchanged(str(error)) from error
         after = self._client.retry(self.entries.read_state)

@@ -7,7 +7,7 @@ from ...cli.progress import Progress
 from ...client.exception import ClusterUnavailable, TransactionFailed
 from ...copying.patience import INTERRUPTIONS, OUTAGE, RECOVERED, GaveUp, KeepsExiting, Patience
 from ...protocol.types import ClusterState
-from ...restoring.outage import EXITS, Outage
+from ...restoring.outage import EXITS, STUCK, Outage
 from ..cluster.test_health import described
 
 LOST = TransactionFailed('S1 was lost')
@@ -68,6 +68,29 @@ def test_a_truncation_may_take_any_time_unless_it_stops_its_storage() -> None:
     outage.check(truncating, now + 3)
     with pytest.raises(KeepsExiting, match='storage S2'):
         outage.check(waiting, now + 4)
+
+
+def test_exits_are_forgiven_after_progress_or_if_other_copies_stand_in() -> None:
+    outage = Outage(0)
+    for now in range(2 * EXITS):
+        outage.check(described(), now)
+        outage.check(described(down='S1'), now)
+    for now in range(2 * EXITS):
+        outage.advance('copying', now)
+        outage.check(described(), now)
+        outage.check(described(state=ClusterState.RECOVERING, down='S1 S2'), now)
+
+
+def test_a_damaged_storage_gets_little_time_after_an_exit() -> None:
+    damaged = described()
+    damaged.nodes = tuple(node._replace(broken=(0,)) for node in damaged.nodes)
+    outage = Outage(0)
+    outage.check(damaged, 1000)
+    outage.check(described(state=ClusterState.RECOVERING, down='S1'), 1001)
+    outage.check(damaged, 1000 + STUCK)
+    outage.check(described(), 1001 + STUCK)
+    with pytest.raises(GaveUp, match='reports damage'):
+        outage.check(damaged, 1001 + STUCK)
 
 
 def test_a_failover_is_no_exit_of_a_storage() -> None:

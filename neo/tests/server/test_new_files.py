@@ -72,6 +72,7 @@ def test_a_backup_on_the_same_disk_needs_room_too() -> None:
     assert outcome(1200, 1000, OUTDATED, backup=same._replace(id='other')) == 'kept'
     assert outcome(1200, 1000, OUTDATED, backup=same) == 'refused'
     assert outcome(1200, 1000, DAMAGED, backup=same) == 'deleted'
+    assert outcome(1200, 1000, DAMAGED, backup=Disk(9000 * MiB, MiB, 'other')) == 'kept'
 
 
 def test_nothing_is_deleted_on_a_disk_of_unknown_size() -> None:

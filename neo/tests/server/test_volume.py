@@ -10,7 +10,7 @@ import pytest
 from ...configuration.conf_syntax import UsageError
 from ...local.control import CONF
 from ...protocol.limits import MiB
-from ...server.volume import (DATABASE, DELETING, MOVING, PUT_BACK, RETURNING, STATE,
+from ...server.volume import (DATABASE, DELETING, MOVING, PUT_BACK, RESERVE, RETURNING, STATE,
                               WAS_SET_ASIDE, Volume, how_to_return)
 from ..full_disk import SmallDisk
 
@@ -44,6 +44,8 @@ def volume(tmp_path: Path) -> Volume:
 
 def test_only_the_files_of_the_nodes_are_set_aside(volume: Volume) -> None:
     assert not volume.why_emptied(has_backup=True)
+    write(volume.path, {RESERVE: 'no data'})
+    assert volume.size_of_reserve()
     aside = Path(volume.set_aside())
     assert files_of_nodes(aside) == SITE and not files_of_nodes(volume.path)
     assert sorted(os.listdir(aside)) == [STATE, DATABASE, LARGE]
@@ -79,6 +81,14 @@ def test_deleting_spares_what_an_earlier_restore_has_kept(volume: Volume) -> Non
     assert not files_of_nodes(volume.path) and not (volume.path / DELETING).exists()
     assert volume.kept_directories() == [earlier] and files_of_nodes(earlier) == SITE
     assert 'no longer on this volume' in volume.why_emptied(has_backup=True)
+
+
+def test_half_deleted_files_do_not_pass_for_kept_ones(volume: Volume) -> None:
+    with closing(SmallDisk(volume.path / LARGE / 'busy', MiB)) as disk:
+        with pytest.raises(OSError):
+            volume.set_aside(keeps=False)
+        disk.folder = str(next(volume.path.glob('*/*/busy')))
+    assert not volume.kept_directories()
 
 
 def test_a_start_finishes_an_interrupted_move_or_deletion(volume: Volume) -> None:
