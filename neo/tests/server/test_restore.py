@@ -6,7 +6,7 @@ import re
 import subprocess
 import sys
 from collections.abc import Callable, Iterator
-from contextlib import closing
+from contextlib import ExitStack, closing
 from pathlib import Path
 from unittest.mock import patch
 
@@ -143,6 +143,19 @@ def test_a_damaged_database_that_cannot_move_is_erased(server: Server) -> None:
         server.stop()
 
 
+def test_a_full_disk_is_no_reason_for_new_files(disk: SmallDisk, new_server: NewServer,
+                                                backup: Path) -> None:
+    stopped_site(new_server('lost', BACKUP=backup))
+    make_silent(backup)
+    server = new_server('disk/volume').start()
+    server.edit('own')
+    server.stop()
+    server.variables['BACKUP'] = backup
+    server.start().wait_status('is NOT backed up')
+    disk.fill()
+    assert 'may well be intact' in restore(server, status=1)
+
+
 # -- the plan comes first -------------------------------------------------------------------------
 def test_nothing_moves_if_the_backup_cannot_be_restored(server: Server, backup: Path) -> None:
     damaged_site(server, RECORDS)
@@ -201,6 +214,17 @@ def test_a_commit_during_the_question_is_saved_and_stays(server: Server, is_dama
     assert server.names() == 'late meanwhile page' and not kept(server)
 
 
+def test_no_files_move_once_one_has_become_a_mount_point(server: Server) -> None:
+    server.start().edit('page')
+    server.wait_backup()
+    Volume(str(server.directory)).note_damage()
+    with ExitStack() as stack:
+        def mount() -> None:
+            stack.enter_context(closing(SmallDisk(server.directory / (DATABASE + '-other'), MiB)))
+
+        assert 'Nothing was changed' in restore(server, status=1, meanwhile=mount)
+
+
 def test_no_files_move_under_an_application_that_has_returned(server: Server) -> None:
     stopped_site(server)
     Volume(str(server.directory)).note_damage()
@@ -218,7 +242,8 @@ def test_no_files_move_once_another_server_writes_the_backup(server: Server, bac
     make_silent(backup)
     server.start().wait_log('RUNNING')
     Volume(str(server.directory)).note_damage()
-    said = restore(server, status=1, meanwhile=lambda: production.start().wait_log('following'))
+    said = restore(server, status=1,
+                   meanwhile=lambda: production.start().wait_log('following cluster'))
     assert 'another server is still writing' in said and not kept(server)
 
 

@@ -83,11 +83,11 @@ def test_deleting_spares_what_an_earlier_restore_has_kept(volume: Volume) -> Non
     assert 'no longer on this volume' in volume.why_emptied(has_backup=True)
 
 
-def test_half_deleted_files_do_not_pass_for_kept_ones(volume: Volume) -> None:
-    with closing(SmallDisk(volume.path / LARGE / 'busy', MiB)) as disk:
-        with pytest.raises(OSError):
-            volume.set_aside(keeps=False)
-        disk.folder = str(next(volume.path.glob('*/*/busy')))
+def test_a_failed_deletion_does_not_pass_for_kept_files(volume: Volume, tmp_path: Path) -> None:
+    (tmp_path / 'elsewhere').mkdir()
+    (volume.path / MOVING).symlink_to(tmp_path / 'elsewhere')       # `rmtree` refuses a link
+    with pytest.raises(OSError, match='symbolic link'):
+        volume.set_aside(keeps=False)
     assert not volume.kept_directories()
 
 
