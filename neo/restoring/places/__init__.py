@@ -1,5 +1,5 @@
 """Where the backups of a site's successive clusters are (docs/design/restores.md, "Earlier
-clusters").  Only this module asks whether a place is a directory or a bucket."""
+clusters").  `place_at` chooses between a directory and a bucket."""
 import os
 from contextlib import suppress
 
