@@ -1,8 +1,8 @@
 """One file of a backup on its way into a bucket, or out of it."""
-import io
 import os
 import sys
 import tempfile
+from collections import deque
 from collections.abc import Generator, Iterator
 from contextlib import contextmanager, suppress
 from http import HTTPStatus
@@ -22,6 +22,8 @@ PIECE = 256 * MiB               # … which goes to the bucket whenever it has t
 FENCED = MiB // 2               # a larger file is sent as parts, which need not arrive in time
 WINDOW = 4 * MiB                # that one request downloads
 AHEAD = 3                       # windows that are requested at once
+
+Blocks = deque[memoryview]      # of a window, as they have arrived: each is freed once it is read
 
 
 class Upload(NewFile):
@@ -99,20 +101,27 @@ class Download:
         self._etag: str | None = None
         self.size = 0
         stop = sys.maxsize if stop is None else max(stop, start + 1)
-        self._window = self._first(range(start, min(stop, start + WINDOW)))
+        self._blocks = self._first(range(start, min(stop, start + WINDOW)))
         self._windows = self._following(range(start + WINDOW, min(stop, self.size)))
 
     def read(self, size: int) -> bytes:
-        parts = [self._window.read(size)]
-        while (size := size - len(parts[-1])) > 0 and (window := next(self._windows, None)):
-            self._window = window
-            parts.append(window.read(size))
+        parts = []
+        while size > 0:
+            if not self._blocks:
+                self._blocks = next(self._windows, Blocks())
+            if not self._blocks:
+                break
+            block = self._blocks.popleft()
+            if len(block) > size:
+                self._blocks.appendleft(block[size:])
+            parts.append(block[:size])
+            size -= len(block)
         return b''.join(parts)
 
     def close(self) -> None:
         self._windows.close()
 
-    def _first(self, span: range) -> io.BytesIO:
+    def _first(self, span: range) -> Blocks:
         try:
             return self._fetch(span, Scope())
         except Refused as error:
@@ -121,17 +130,17 @@ class Download:
             self.size = self._client.size(self._name) or 0
             if self.size > span.start:
                 raise
-            return io.BytesIO()
+            return Blocks()
 
-    def _following(self, rest: range) -> Generator[io.BytesIO, None, None]:
+    def _following(self, rest: range) -> Generator[Blocks, None, None]:
         spans = (range(at, min(rest.stop, at + WINDOW)) for at in rest[::WINDOW])
         yield from in_order(self._fetch, spans, AHEAD)
 
-    def _fetch(self, span: range, scope: Scope) -> io.BytesIO:
-        blocks: list[bytes] = []
-        self._client.fetch(self._name, span, self._check, lambda data, _: blocks.append(data),
-                           scope)
-        return io.BytesIO(b''.join(blocks))
+    def _fetch(self, span: range, scope: Scope) -> Blocks:
+        blocks = Blocks()
+        self._client.fetch(self._name, span, self._check,
+                           lambda data, _: blocks.append(memoryview(data)), scope)
+        return blocks
 
     def _check(self, size: int | None, etag: str) -> None:
         """A mixture of two versions would look like damage."""

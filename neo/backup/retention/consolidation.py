@@ -105,6 +105,9 @@ def plan(survey: Survey, horizon: Horizon, erasure: Erasure | None = None,
         gain = sum(findings[file.name].gain for file in files)
         return gain / (_size_after(files, survey) or 1)
 
+    def priority(files: Group) -> tuple[bool, float]:
+        return _size_after(files, survey) <= room, reward(files)
+
     def ends_loss(files: Group) -> bool:
         return any(loss in survey.expired_losses for file in files for loss in file.losses)
 
@@ -118,9 +121,7 @@ def plan(survey: Survey, horizon: Horizon, erasure: Erasure | None = None,
               or any(map(must_erase, files))]
     final = horizon.chain[-1][0]
     last = groups.pop() if groups and groups[-1][-1] is final else [final]
-    groups.sort(key=reward, reverse=True)
-    groups.sort(key=lambda files: _size_after(files, survey) > room)
-    return [*groups, last]
+    return [*sorted(groups, key=priority, reverse=True), last]
 
 
 def _summary(files: Group, survey: Survey, horizon: Horizon, is_last: bool) -> Summary:

@@ -1,13 +1,14 @@
 """Expiry when a pack, a fork or a hole falls exactly on the end of a file."""
 import os
 import sys
+from math import inf
 from typing import Any
 
 import pytest
 
 from neo.backup.retention.consolidation import consolidate, dead_ends
 from neo.backup.retention.horizon import Horizon, find_horizon, newly_packed
-from neo.backup.retention.merging import SOME, doubled
+from neo.backup.retention.merging import SOME, doubled, remove_merged
 from neo.backup.retention.survey import Survey
 from neo.backup.retention.unused_contents import sweep
 from neo.backup.store.directory import Directory
@@ -147,3 +148,32 @@ def test_removed_files_cannot_return_once_their_contents_go(folder: Directory) -
     finally:
         sys.setprofile(profiler)
     assert calls[:2] == [os.fsync, os.remove] and messages == ['removed 1 old blob, 0.0 MB']
+
+
+# -- on a full disk -------------------------------------------------------------------------------
+def rewritten_with(folder: Directory, room: float) -> list[int]:
+    """Return the last tids of the files that a consolidation with this room adds."""
+    before = set(folder.intact)
+    list(consolidate(folder, state_on(14), KEEP, lambda _: None, room))
+    return sorted(name.last for name in folder.intact.keys() - before)
+
+
+def test_on_a_full_disk_a_small_gain_is_enough(folder: Directory) -> None:
+    night(folder, 1, {1: MiB, 2: 1000})
+    night(folder, 2, {2: 1000}, packed=2)
+    run(folder, 12)
+    assert not list(consolidate(folder, state_on(14), KEEP, print, MiB))
+    night(folder, 3, {2: 1000}, packed=3)
+    assert rewritten_with(folder, inf) == []
+    assert rewritten_with(folder, MiB) == [tid(3)]
+
+
+def test_a_file_that_does_not_fit_waits_for_those_that_do(folder: Directory) -> None:
+    night(folder, 1, {1: MiB, 2: 300_000})
+    night(folder, 2, {3: 50_000, 4: 100_000})
+    night(folder, 3, {1: 150_000, 3: 10}, packed=3)
+    assert rewritten_with(folder, 200_000) == [tid(2)]
+    list(remove_merged(folder, inf))
+    with pytest.raises(OSError, match='No space left'):
+        rewritten_with(folder, 200_000)
+    assert rewritten_with(folder, 400_000) == [tid(1)]
