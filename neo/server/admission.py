@@ -73,7 +73,10 @@ class Admission:
 
     def tick(self, now: float) -> None:
         self._now = now
-        self._has_admitted |= self.may_back_up
+        if self.may_back_up and not self._has_admitted:
+            self._has_admitted = True
+            if self._backup and self._verdict in (None, Verdict.EMPTIED):
+                self._volume.note_unchecked()
 
     def report(self, message: Message) -> None:
         """Take note of what the backup job has found."""

@@ -3,6 +3,7 @@ import time
 from contextlib import suppress
 
 from ..local.forked import Channel
+from ..protocol.packets import DescribeCluster
 from ..protocol.types import TurnRequest
 from ..runtime.ask import NoAnswer
 from .backup_place import BackupPlace
@@ -19,16 +20,18 @@ WITH_RIGHT = Verdict.WRITE, Verdict.TAKE_OVER, Verdict.WAIT
 
 
 class Candidacy:
-    """`channel` leads to the supervisor.  The methods raise FAILURES."""
+    """`channel` leads to the supervisor.  A server `is_alone` if its settings name no other.  The
+    methods raise FAILURES."""
 
     def __init__(self, site: BackupPlace, volume: Volume, cluster: OwnCluster,
-                 channel: Channel) -> None:
+                 channel: Channel, is_alone: bool) -> None:
         self.lookout = Lookout(site, volume, cluster)
         self._site = site
         self._writer = site.writer
         self._volume = volume
         self._cluster = cluster
         self._channel = channel
+        self._is_alone = is_alone
 
     def become_writer(self) -> Record:
         """Wait until this member writes the backup, and return its first record."""
@@ -53,10 +56,7 @@ class Candidacy:
             self._channel.send(is_suspect=True)
 
     def _attempt(self) -> Record | None:
-        description = self._cluster.wait_running(
-            on_starting=lambda: self._channel.send(awaits_cluster=True))
-        assert description is not None
-        facts = self.lookout.look(description)
+        facts = self.lookout.look(self._wait_for_cluster())
         decision = decide(facts)
         self._report(facts, decision.verdict)
         key = self._writer.key_of_turn(facts.record)
@@ -64,6 +64,8 @@ class Candidacy:
             self._writer.note_verdict(key, decision.claim)
         if self.lookout.error is not None:
             raise self.lookout.error
+        if decision.verdict in WITH_RIGHT:
+            self._volume.end_unchecked()
 
         if decision.verdict is Verdict.TAKE_OVER:
             return self._writer.beat(self._writer.take_over(facts.record, TurnRequest.ASK))
@@ -72,6 +74,17 @@ class Candidacy:
             return self._writer.beat(facts.record)
         self._wait(facts, decision, key)
         return None
+
+    def _wait_for_cluster(self) -> DescribeCluster.Answer:
+        """A lone server whose cluster is down still shows that the site is its own."""
+        def report() -> None:
+            self._channel.send(awaits_cluster=True)
+
+        while not (description := self._cluster.wait_running(BEAT, on_starting=report)):
+            record = self._writer.read() if self._is_alone else None
+            if record and is_own(self._writer.claims.of(record.site), record):
+                self._writer.touch(record, record.has_stopped)
+        return description
 
     def _report(self, facts: Facts, verdict: Verdict) -> None:
         # If the data cannot be read, that is the problem, unless the record says enough.

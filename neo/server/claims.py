@@ -17,7 +17,7 @@ from ..protocol.limits import MAX_NAME
 from ..protocol.packets import ClaimBackup
 from ..protocol.types import TurnRequest, WriterClaim
 from ..runtime.ask import Unsupported
-from .right_to_write import Turn
+from .right_to_write import Turn, was_writer
 
 FILE = 'backup-writer.json'
 
@@ -62,13 +62,15 @@ def _is_valid(claim: WriterClaim) -> bool:
 
 
 class Claims:
-    """`turn`, `holder` and `is_serving` are as of the last `ask`."""
+    """`turn`, `holder` and `is_serving` are as of the last `ask`.  The turn `is_wanted` once
+    another member has asked for it."""
 
     def __init__(self, directory: str) -> None:
         self.saved = SavedClaims(directory)
         self.turn = Turn.OTHER
         self.holder = ''
         self.is_serving = False
+        self.is_wanted = False
         self._conf = str(Path(directory, CONF))
         self._noted: tuple[WriterClaim, ...] = ()
 
@@ -86,7 +88,7 @@ class Claims:
 
     def latest(self) -> WriterClaim | None:
         """Return the claim to the backup that this member, or else its cluster, wrote last."""
-        claims = self.saved.read() or self._noted
+        claims = [*filter(was_writer, self._noted), *filter(was_writer, self.saved.read())]
         return self.of(claims[-1].site) if claims else None
 
     def ask(self, key: str, request: TurnRequest, new: WriterClaim | None = None,
@@ -107,6 +109,7 @@ class Claims:
         self.turn = Turn.OWN if answer.holder == self._member else Turn.OTHER
         self.holder = answer.holder
         self.is_serving = answer.is_serving
+        self.is_wanted |= answer.is_wanted
 
     def leave_to_holder(self, site: str) -> None:
         """Another member writes, and the primary has all that this volume knew.  NEO 2.8 would take

@@ -54,8 +54,7 @@ class Heartbeat:
             self._on_superseded()
 
     def _beat(self) -> bool:
-        """Return False if the cluster is not running, or this member is cut off from it.  Another
-        member may have to take its place, so it is silent then."""
+        """Return False if it has to be silent."""
         try:
             self._renew()
         except NotReady:
@@ -69,9 +68,10 @@ class Heartbeat:
     def _renew(self) -> None:
         try:
             self.record = self._writer.beat(self.record, self._request)
-        except NotReady:
-            raise
-        except NO_CLUSTER:              # only the admin node is away, and the backup goes on
+        except NO_CLUSTER as error:
+            # This member may be cut off from its cluster, and another one waiting for its silence.
+            if isinstance(error, NotReady) and self._writer.claims.is_wanted:
+                raise
             self.record = self._writer.touch(self.record)
 
     def _say_stopped(self) -> None:

@@ -5,13 +5,14 @@ import time
 from ..backup.saving.appending import Copying
 from ..backup.saving.coverage import Coverage, coverage_of
 from ..backup.store.directory import Directory
+from ..cluster.ids import time_of
 from ..cluster.monitoring.health import is_restoring
 from ..protocol.packets import DescribeCluster
 from ..protocol.types import TurnRequest
 from .backup_place import FAILURES, BackupPlace
 from .last_place import LastPlace, Sighting
 from .own_cluster import OwnCluster
-from .right_to_write import Data, Facts, Record
+from .right_to_write import Data, Facts, Record, was_writer
 from .volume import Volume
 from .writer import age_of
 
@@ -40,10 +41,11 @@ class Lookout:
     def _read_record(self) -> None:
         record = self._site.writer.read()
         if record != self.record:
+            # A record that appears may have come with a disk, or from the off-site copy.
+            self._has_changed |= self.record is not None
             self.record = record
             self._age = age_of(record)
             self._since = time.monotonic()
-            self._has_changed = True
 
     def look(self, description: DescribeCluster.Answer) -> Facts:
         """The order matters.  The data counts for a record that was there before and after it.  The
@@ -68,7 +70,12 @@ class Lookout:
                      has_own_clock=not self._site.backups.is_bucket,
                      saved_in=self._saved_in(data),
                      is_new=self._volume.awaits_restore and not has_site,
-                     is_serving=claims.is_serving)
+                     is_serving=claims.is_serving or self._has_served_unchecked(description))
+
+    def _has_served_unchecked(self, description: DescribeCluster.Answer) -> bool:
+        """Return whether the cluster has taken commits after a start without its backup."""
+        since = self._volume.unchecked_since()
+        return since is not None and time_of(description.last_tid) > since
 
     # -- the transactions -------------------------------------------------------------------------
     def _data_or_unknown(self, description: DescribeCluster.Answer) -> Data:
@@ -123,5 +130,5 @@ class Lookout:
         names = self._cluster.reported_backups()
         if self._site.backups.is_bucket:
             return any(name.startswith(place + '/') for name in names)
-        has_written = bool(self._site.writer.claims.saved.read())
+        has_written = any(map(was_writer, self._site.writer.claims.saved.read()))
         return has_written and any(name.endswith(':' + os.path.abspath(place)) for name in names)

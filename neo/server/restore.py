@@ -13,6 +13,7 @@ from ..client.exception import NEOStorageError
 from ..cluster.ids import tid_text, utc
 from ..cluster.monitoring.health import is_restoring
 from ..commands.base.locking import locked
+from ..commands.resume import NEW_BACKUP
 from ..configuration.conf_syntax import UsageError
 from ..copying.patience import GaveUp, KeepsExiting
 from ..history.errors import reason
@@ -83,7 +84,9 @@ class ServerRestore(RestoreDialog):
         self._is_own = False
         self._was_damaged = False               # when the present attempt began
         self._has_consent = self._is_restored = self._has_new_files = False
-        self._neoctl = server.ask(control.DESCRIBE)['neoctl']
+        facts = server.ask(control.DESCRIBE)
+        self._neoctl = facts['neoctl']
+        self._has_lost_backup = bool(facts.get('has_lost_backup'))
 
     def close(self) -> None:
         self._pause.close()
@@ -253,7 +256,7 @@ class ServerRestore(RestoreDialog):
 
     def _site(self) -> Site:
         return replace(super()._site(), pause_backup=self._paused, claim_backup=self._claim,
-                       check_files=self._check_files)
+                       check_files=self._check_files, has_lost_backup=self._has_lost_backup)
 
     @contextmanager
     def _paused(self) -> Iterator[None]:
@@ -276,15 +279,20 @@ class ServerRestore(RestoreDialog):
     def _claim(self) -> None:
         # Before the question, it only completes an earlier restore, and this one may still fail.
         self._is_restored |= self._has_consent
+        if self._has_lost_backup and not self._has_consent:
+            return                      # only a person begins a new backup there
         # Once another cluster's files are set aside, the place must not count as emptied.
         description = self._cluster.wait_running(START)
         cluster_id = description.cluster_id if description else None
-        begins_again = cluster_id is not None and self._backup.backups.is_foreign(cluster_id)
+        is_foreign = cluster_id is not None and self._backup.backups.is_foreign(cluster_id)
+        begins_again = is_foreign or self._has_lost_backup
         if begins_again:
             self._pause.close()         # a beat would bring the present tenure back
         self._backup.claim(self._record, renews=begins_again)
 
     def _takeover(self) -> list[str]:
+        if self._has_lost_backup:
+            return [NEW_BACKUP % self._backup.place]
         if self._is_own or self._record is None:
             return []
         return [TAKEOVER % (self._backup.place, utc(self._record.written))]
@@ -300,7 +308,8 @@ class ServerRestore(RestoreDialog):
 
     # -- onto new files ---------------------------------------------------------------------------
     def _site_backup(self) -> SiteBackup:
-        return SiteBackup(self._backup.place, self._copier, self._admin, self._connect)
+        return SiteBackup(self._backup.place, self._copier, self._admin, self._connect,
+                          self._has_lost_backup)
 
     def _location_to_read(self) -> str:
         source: str | None = self._options.source

@@ -31,11 +31,6 @@ class Record(NamedTuple):
         """The first half of the token, which stays the same until the next takeover."""
         return self.token[:HALF]
 
-    @property
-    def mark(self) -> str:
-        """A text that changes at each beat.  A writer with a full disk renews only the time."""
-        return '%s@%d' % (self.token[:2 * HALF], self.written)
-
 
 class Data(Enum):
     """How the transactions of the place relate to those of the cluster."""
@@ -69,7 +64,7 @@ class Facts:
     # The tenure in which this very place was last known to have a backup of this cluster.
     saved_in: str | None = None
     is_new: bool = False        # the volume awaits a restore
-    is_serving: bool = False    # the cluster admits applications
+    is_serving: bool = False    # the cluster admits applications, or has done so unchecked
 
 
 class Verdict(Enum):
@@ -166,7 +161,7 @@ def _as_last_writer(facts: Facts, claim: WriterClaim, record: Record) -> Decisio
     if facts.data is Data.UNKNOWN:
         return Decision(Verdict.UNDECIDED)
     if facts.data is Data.LACKING:      # its database is older than its claim
-        return _as_outdated(facts, claim, record.mark)
+        return _as_outdated(facts, claim, record.token)
     if facts.data is Data.OF_OTHER_CLUSTER and not facts.is_new:        # a takeover was interrupted
         return Decision(Verdict.FOREIGN)
     # A writer that has crashed looks like a fresh copy of one that is alive.
@@ -182,9 +177,9 @@ def _as_former_writer(facts: Facts, claim: WriterClaim, record: Record) -> Decis
     """Another cluster has written the record since, or an earlier life of this one."""
     if facts.is_new:
         return Decision(Verdict.FOREIGN)
-    if facts.has_changed or claim.rival not in ('', record.mark):
+    if facts.has_changed or claim.rival not in ('', record.token):
         return _as_outdated(facts, claim._replace(beat=max(claim.beat, record.beat)), ALIVE)
-    outdated = _as_outdated(facts, claim, record.mark)
+    outdated = _as_outdated(facts, claim, record.token)
     if facts.data is not Data.ALL or facts.turn is Turn.UNRULED:
         return outdated
     # A cluster that has served keeps serving meanwhile.

@@ -30,6 +30,7 @@ RETURNING = 'putting-back'      # the same, once the files that it replaces are 
 WAS_SET_ASIDE = 'was-set-aside'
 DAMAGED = DATABASE + '.damaged'         # an empty file, which moves with the database
 LAST_CHECK = 'last-backup-check'        # an empty file, for its time
+UNCHECKED = 'admitted-unchecked'        # another: since then it has served without its backup
 RESTORE_TOKEN = 'restore-token'         # that of the backup's writer when the last restore began
 OF_FILE_SYSTEMS = 'lost+found', '.snapshot', '.zfs'
 ROOM_TO_START = 16 * MiB
@@ -182,6 +183,20 @@ class Volume:
             if (self.path / name).exists():
                 (self.path / name).unlink()
                 fsync_path(str(self.path))
+
+    def note_unchecked(self) -> None:
+        with suppress(OSError):         # its next start may then wait for a person
+            if self.unchecked_since() is None:
+                self._mark(UNCHECKED)
+
+    def unchecked_since(self) -> float | None:
+        """Return when applications were admitted although the backup was unreadable or gone."""
+        with suppress(FileNotFoundError):
+            return (self.path / UNCHECKED).stat().st_mtime
+        return None
+
+    def end_unchecked(self) -> None:
+        (self.path / UNCHECKED).unlink(missing_ok=True)
 
     def restore_token(self) -> str:
         with suppress(FileNotFoundError):

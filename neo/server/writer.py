@@ -77,17 +77,25 @@ class Writer:
     # -- writing ----------------------------------------------------------------------------------
     def take_over(self, seen: Record | None, request: TurnRequest = TurnRequest.INSIST) -> Record:
         """Become the writer, unless the record has changed since it was `seen`."""
-        last = seen or Record(_random(), 0, '')
+        last = seen or Record(self._site_to_begin(), 0, '')
         self.claims.ask(last.site, request, waits=True)
         if self.read() != seen:
             raise Superseded
-        claim, record = next_beat(last, self.claims.of(last.site), _fresh_token(), is_takeover=True)
+        known = self.claims.of(last.site) if seen else None
+        claim, record = next_beat(last, known, _fresh_token(), is_takeover=True)
         self._note(claim, request)
         self.claims.saved.add(claim)
         record = record._replace(has_stopped=True)
         self._put(record, None)
         # Only the claim of a beat says that the takeover has succeeded.
         return self.beat(record, request, has_stopped=True)
+
+    def _site_to_begin(self) -> str:
+        """Repeat an attempt that has failed, or its claims would crowd out the real ones."""
+        for claim in self.claims.saved.read()[-1:]:
+            if claim.beat == 1 and not was_writer(claim):
+                return claim.site
+        return _random()
 
     def beat(self, last: Record, request: TurnRequest = TurnRequest.ASK,
              has_stopped: bool = False) -> Record:
@@ -211,7 +219,7 @@ def _parse(data: bytes, written: float) -> Record | None:
                         bool(found['stopped']), written)
     except (ValueError, TypeError, KeyError):
         return None
-    is_valid = 0 < len(record.site) <= MAX_NAME and len(record.token) <= MAX_NAME
+    is_valid = 0 < len(record.site) <= MAX_NAME and 0 < len(record.token) <= MAX_NAME
     return record if is_valid and 0 <= record.beat < FIRST_NAME else None
 
 

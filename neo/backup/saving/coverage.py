@@ -2,6 +2,7 @@
 from enum import Enum, auto
 
 from ...cluster.table.timelines import since
+from ...protocol.types import Cut
 from ..source.source import State
 from ..store.branches import Branch, not_diverged
 from ..store.directory import Directory
@@ -23,12 +24,18 @@ def coverage_of(directory: Directory, copying: Copying, state: State) -> Coverag
         return Coverage.UNSETTLED
 
     def lacks(branch: Branch) -> bool:
-        if branch.origin is None or _has_left(branch, state):
+        if branch.origin is None or _end_of(branch, state):
             return False
         return not copying.may_have_had(branch.end, state)
 
-    def has(branch: Branch) -> bool:
-        return _has_left(branch, state) or copying.source.metadata(branch.end) is not None
+    def has_had(branch: Branch) -> bool:
+        if copying.source.metadata(branch.end) is not None:
+            return True
+        # A copy may have removed other commits than those of the backup.
+        cut = _end_of(branch, state)
+        if cut is None:
+            return False
+        return cut.history in [point.history for point in directory.timelines.read().branch_points]
 
     if all(map(lacks, heads)):
         return Coverage.LACKING
@@ -37,9 +44,11 @@ def coverage_of(directory: Directory, copying: Copying, state: State) -> Coverag
     # The site may have been on any side that no decision has rejected, or that has grown since.
     ends = [head for head in heads if not head.is_rejected or head in directory.continued]
     ends += not_diverged(directory.branches)[-1:]
-    return Coverage.ALL if all(map(has, ends)) else Coverage.UNSETTLED
+    return Coverage.ALL if all(map(has_had, ends)) else Coverage.UNSETTLED
 
 
-def _has_left(branch: Branch, state: State) -> bool:
-    """Return whether the cluster has been on the timeline of the branch, and has ended it."""
-    return branch.origin is not None and bool(since(state.cuts, branch.origin.history))
+def _end_of(branch: Branch, state: State) -> Cut | None:
+    """Return the branch point at which the cluster has left the timeline of this branch."""
+    if branch.origin is None:
+        return None
+    return next(iter(since(state.cuts, branch.origin.history)), None)

@@ -163,7 +163,7 @@ class NotedClaim(NamedTuple):
 
 
 WRITER_CLAIMS = _declare(
-    'writer claims', NotedClaim, LAZY,
+    'writer claims', NotedClaim, FLUSHED,
     if_lost='The member that has written the backup reports them again. Until then, no other one'
             ' continues it; with an older note, another one does after a minute of silence.')
 BACKUP_TIMELINE = _declare(

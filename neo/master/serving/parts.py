@@ -99,7 +99,8 @@ class Serving:
         limits = master.amounts.holds
         self.registry = Registry(master.cluster.id, tables, master.backups, master.notes, limits,
                                  self.clock.cautious_time)
-        self.backup_turns = BackupTurns(node, members, tables, master.notes, self.confirmation)
+        self.backup_turns = BackupTurns(node, members, master.notes, self.confirmation,
+                                        self.oids.flush)
         self.holds = Holds(node, members, tables, transactions, self.clock, self.registry, limits)
         positions = Positions(node, members, tables, transactions)
         lagging = LaggingCopies(node, members, tables, self.holds, positions,

@@ -25,13 +25,15 @@ POLL = .2
 
 class SiteBackup:
     """`location` is where the regular backup goes: a directory, or the URL above the
-    generations."""
+    generations.  One that has lost its backup `stays_empty`: new files would let a mirror erase
+    the last copy."""
 
     def __init__(self, location: str, copier: Copier, admin: Connection,
-                 connect: Connector) -> None:
+                 connect: Connector, stays_empty: bool = False) -> None:
         self.location = location
         self._copier = copier
         self._admin = admin
+        self._stays_empty = stays_empty
         self._connect = connect
         self._access = copier.backups.access
         self.place = places.place_at(location, self._access)
@@ -48,7 +50,9 @@ class SiteBackup:
     def place_for(self, cluster_id: bytes) -> str:
         """What a new cluster has instead of the site must not become the site's latest backup."""
         own = self.place.own_backup(self._admin)
-        return self.place.for_replaced_data(cluster_id) if own.awaited else own.location
+        if own.awaited or self._stays_empty:
+            return self.place.for_replaced_data(cluster_id)
+        return own.location
 
     def save(self, location: str) -> bool:
         """Back up the cluster, and let nothing expire.  Report a failure, and return False."""

@@ -52,6 +52,7 @@ class Site:
     pause_backup: Callable[[], AbstractContextManager[object]] | None = None
     claim_backup: Callable[[], None] = lambda: None
     check_files: Callable[[], None] = lambda: None
+    has_lost_backup: bool = False
 
 
 def check_source(location: str, copier: Copier, cluster: str) -> None:
@@ -84,7 +85,8 @@ class InPlaceRestore:
         self._source = source
         self._wait = wait
         self._say = copier.console.inform
-        self._site_backup = SiteBackup(site.backup, copier, site.admin, site.connect)
+        self._site_backup = SiteBackup(site.backup, copier, site.admin, site.connect,
+                                       site.has_lost_backup)
         self._opened = ExitStack()
         self._first_lines: list[str] = []       # of the question
 

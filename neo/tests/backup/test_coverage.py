@@ -50,6 +50,9 @@ def test_what_a_cluster_has_removed_itself_is_not_lacking(single: Site) -> None:
     single.back_up()
     last = state_of(single).last
     single.truncate(kept.last)
+    assert coverage(single) is Coverage.UNSETTLED       # a copy could have done the same
+    with single.open().writing() as folder:
+        folder.timelines.add(state_of(single).cuts, ())
     assert coverage(single) is Coverage.ALL
     forced = Cut(kept.history, b'forced', kept.last, last, (b'storage',))
     assert coverage(single, history=forced.history, cuts=(forced,)) is Coverage.UNSETTLED

@@ -2,7 +2,7 @@
 from neo.cluster.notes.declared import WRITER_CLAIMS, NotedClaim
 from neo.master.serving.history.backup_turns import BackupTurns
 from neo.protocol.limits import WRITER_TURN
-from neo.protocol.packets import ClaimBackup, ConfirmTerm, KeepNotes
+from neo.protocol.packets import ClaimBackup, ConfirmTerm, KeepNotes, ReserveOids
 from neo.protocol.types import TurnRequest, WriterClaim
 
 from .conversation import running
@@ -22,8 +22,8 @@ def ask(admin, member, request, saved=(), key='site'):
 
 def successor(talk):
     master = talk.node
-    return BackupTurns(master, master.members, master.tables, master.notes,
-                       master.serving.confirmation)
+    return BackupTurns(master, master.members, master.notes, master.serving.confirmation,
+                       master.serving.oids.flush)
 
 
 def test_one_member_has_the_turn_until_it_is_silent_or_a_command_needs_it():
@@ -32,6 +32,9 @@ def test_one_member_has_the_turn_until_it_is_silent_or_a_command_needs_it():
     assert ask(admin, 'one', NONE).holder == ''
     assert ask(admin, 'one', ASK).holder == 'one'
     assert ask(admin, 'two', ASK, key='another site').holder == 'two'
+    assert not ask(admin, 'one', ASK).is_wanted
+    assert ask(admin, 'two', NONE).is_wanted and ask(admin, 'one', ASK).is_wanted
+    assert not ask(admin, 'two', NONE, key='another site').is_wanted
     assert [ask(admin, 'two', request).holder for request in (ASK, RELEASE)] == ['one', 'one']
     assert ask(admin, 'two', INSIST).holder == 'two'
     assert ask(admin, 'two', RELEASE).holder == ''
@@ -49,8 +52,9 @@ def test_a_token_is_confirmed_only_once_the_storages_and_a_quorum_have_it():
     admin.say(ClaimBackup('one', 'site', ASK, (), claim(5)))
     for storage in storages:
         assert not admin.hears(ClaimBackup.Answer)
-        assert [type(packet) for packet, _ in storage.heard][-2:] == [KeepNotes, ConfirmTerm]
-        storage.reply(ConfirmTerm, True)
+        assert [type(packet) for packet, _ in storage.heard][-2:] == [KeepNotes, ReserveOids]
+        while storage.hears(ReserveOids):
+            storage.reply(ReserveOids, 10 ** 9)
     assert not admin.hears(ClaimBackup.Answer)
     for voter in *storages, *masters:
         if voter.hears(ConfirmTerm):
@@ -61,11 +65,10 @@ def test_a_token_is_confirmed_only_once_the_storages_and_a_quorum_have_it():
 
 
 def test_any_member_reports_its_volume_but_only_the_holder_makes_a_claim():
-    talk, (storage,) = running()
+    talk, _ = running()
     admin = talk.admin()
     assert ask(admin, 'one', ASK, (claim(5),)).claims == (claim(5),)
     admin.say(ClaimBackup('two', 'site', ASK, (claim(6),), claim(7)))
-    storage.reply(ConfirmTerm, True)
     assert admin.take(ClaimBackup.Answer)[0].claims == (claim(6),)
     assert ask(admin, 'one', NONE, (claim(5),)).claims == (claim(6),)
 

@@ -119,6 +119,22 @@ def test_without_a_backup_a_new_volume_opens_and_warns(start, monkeypatch):
     assert 'NEO_BACKUP' in admission.problem()
 
 
+@pytest.mark.parametrize('report, has_backup, is_unchecked', [
+    ({'problem': 'the store is down'}, True, True), ({'verdict': 'EMPTIED'}, True, True),
+    ({'verdict': 'WRITE'}, True, False), ({'verdict': 'OUTDATED'}, True, False),
+    ({}, False, False)])
+def test_the_volume_notes_that_it_serves_without_its_backup(start, tmp_path, report, has_backup,
+                                                            is_unchecked):
+    admission = start(has_backup=has_backup)
+    admission.report(report)
+    admission.tick(1)
+    volume = Volume(str(tmp_path / 'volume'))
+    assert bool(volume.unchecked_since()) == is_unchecked
+    volume.end_unchecked()
+    admission.tick(2)
+    assert volume.unchecked_since() is None
+
+
 def test_a_problem_of_the_job_is_a_warning(start):
     admission = start()
     admission.report({})

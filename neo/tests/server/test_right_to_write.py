@@ -29,11 +29,11 @@ def verdict(first, rival, beat=4):
 RECORD = Record('site', 7, token(7), written=1000)
 PRODUCTION = Facts(RECORD, claim(6), Data.ALL, age=LONG_AGO)
 SNAPSHOT = replace(PRODUCTION, claim=claim(4))
-WATCHING = replace(SNAPSHOT, claim=verdict(OUTDATED, RECORD.mark))
+WATCHING = replace(SNAPSHOT, claim=verdict(OUTDATED, RECORD.token))
 STRANGER = replace(PRODUCTION, claim=None)
 NO_RECORD = replace(PRODUCTION, record=None)
 STOPPED = RECORD._replace(has_stopped=True)
-FIRST_SIGHT = verdict(OUTDATED, RECORD.mark)
+FIRST_SIGHT = verdict(OUTDATED, RECORD.token)
 
 CASES = [
     # The same cluster.
@@ -57,7 +57,7 @@ CASES = [
     (SNAPSHOT, {'age': 20}, Verdict.WATCH, SILENCE - 20, FIRST_SIGHT),
     (SNAPSHOT, {'age': 0, 'record': STOPPED}, Verdict.WATCH, SILENCE, FIRST_SIGHT),
     (SNAPSHOT, {'age': 0, 'is_serving': True}, Verdict.FOREIGN, SILENCE,
-     verdict(SERVED, RECORD.mark)),
+     verdict(SERVED, RECORD.token)),
     (WATCHING, {'age': 20, 'watched': SILENCE - 20}, Verdict.TAKE_OVER),
     (SNAPSHOT, {'turn': Turn.OTHER}, Verdict.WATCH),
     (SNAPSHOT, {'turn': Turn.UNRULED, 'is_serving': True}, Verdict.FOREIGN),
@@ -65,17 +65,17 @@ CASES = [
     # It lacks commits, or nobody can tell.
     *[(SNAPSHOT, {'data': data}, Verdict.OUTDATED, 0, FIRST_SIGHT)
       for data in Data if data is not Data.ALL],
-    (PRODUCTION, {'data': Data.LACKING}, Verdict.OUTDATED, 0, verdict(OUTDATED, RECORD.mark, 6)),
+    (PRODUCTION, {'data': Data.LACKING}, Verdict.OUTDATED, 0, verdict(OUTDATED, RECORD.token, 6)),
     (WATCHING, {'data': Data.LACKING}, Verdict.OUTDATED),
     (WATCHING, {'data': Data.LACKING, 'is_serving': True}, Verdict.FOREIGN, 0,
-     verdict(SERVED, RECORD.mark)),
+     verdict(SERVED, RECORD.token)),
     # A copy that has seen production write.
     (SNAPSHOT, {'has_changed': True}, Verdict.OUTDATED, 0, verdict(OUTDATED, ALIVE, 7)),
-    (WATCHING, {'record': RECORD._replace(written=1010)}, Verdict.OUTDATED, 0,
+    (WATCHING, {'record': RECORD._replace(token=token(8))}, Verdict.OUTDATED, 0,
      verdict(OUTDATED, ALIVE, 7)),
     (SNAPSHOT, {'claim': verdict(OUTDATED, ALIVE)}, Verdict.OUTDATED),
     (SNAPSHOT, {'claim': verdict(SERVED, ALIVE)}, Verdict.FOREIGN),
-    (SNAPSHOT, {'claim': verdict(SERVED, RECORD.mark)}, Verdict.TAKE_OVER),
+    (SNAPSHOT, {'claim': verdict(SERVED, RECORD.token)}, Verdict.TAKE_OVER),
     # Another site.
     (STRANGER, {}, Verdict.FOREIGN),
     (STRANGER, {'claim': WriterClaim('site', 0, SERVED, FRESH, '')}, Verdict.FOREIGN),
@@ -146,7 +146,7 @@ def test_a_takeover_counts_only_once_the_backup_has_it(before, expected):
 
 
 def test_a_verdict_outranks_what_other_members_have_saved():
-    ranked = [claim(3), claim(4), FIRST_SIGHT, verdict(SERVED, RECORD.mark),
+    ranked = [claim(3), claim(4), FIRST_SIGHT, verdict(SERVED, RECORD.token),
               verdict(OUTDATED, ALIVE), verdict(SERVED, ALIVE), claim(5)]
     for lower, higher in zip(ranked, ranked[1:]):
         assert merged([lower], [higher]) == merged([higher], [lower], wins_tie=True) == (higher,)

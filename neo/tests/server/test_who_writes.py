@@ -116,6 +116,15 @@ def test_a_site_that_has_served_without_its_backup_is_admitted_at_later_starts(n
     snapshot.wait_status('is NOT backed up')
 
 
+@pytest.mark.release
+def test_a_server_whose_cluster_is_down_keeps_its_backup(new_server, backup):
+    production = stopped_site(new_server, backup)
+    (production.directory / 'storage.sqlite').write_bytes(b'damaged!' * 4096)
+    production.start()
+    staging = new_server('staging', BACKUP=backup).start()
+    assert 'still writing' in staging.ctl('restore', '-y', status=1)
+
+
 # -- a place that was emptied ---------------------------------------------------------------------
 @pytest.mark.release
 @pytest.mark.parametrize('is_running', [True, False])
@@ -143,6 +152,46 @@ def test_an_emptied_place_stays_empty_until_a_person_decides(new_server, backup,
     server.ctl(*accept, '-y')
     server.wait_backup()
     server.wait_status('OK')
+
+
+@pytest.mark.release
+def test_a_restore_begins_a_backup_in_an_emptied_place_only_with_consent(new_server, backup):
+    server = stopped_site(new_server, backup)
+    mirror = shutil.copytree(backup, backup.with_name('mirror'))
+    make_silent(mirror)
+    empty(backup)
+    server.start().edit('bad')
+    server.wait_status('has vanished')
+    assert 'erase the last copy' in server.ctl('restore', '--from', mirror, status=1)
+    assert not list(backup.glob('*.neobackup'))
+    server.ctl('restore', '--from', mirror, '-y')
+    assert server.names() == 'page'
+    server.wait_backup()
+
+
+@pytest.mark.release
+@pytest.mark.parametrize('is_outdated', [False, True])
+def test_a_volume_that_has_served_before_its_backup_was_mounted_stays_open(new_server, backup,
+                                                                           is_outdated):
+    production = stopped_site(new_server, backup)
+    snapshot = copy_of(production, new_server, 'snapshot')
+    production.start().edit(*['later'] * is_outdated)
+    production.wait_backup()
+    production.wait_log('following cluster')
+    production.stop()
+    make_silent(backup)
+    disk = backup.rename(backup.with_name('disk'))
+    backup.mkdir()
+    snapshot.start().wait_status('has vanished')
+    snapshot.edit('meanwhile')
+    if is_outdated:
+        snapshot.stop()
+    disk.rename(backup)
+    if is_outdated:
+        snapshot.start().wait_status('is NOT backed up')
+    else:
+        snapshot.wait_backup()
+    assert snapshot.names() == 'meanwhile page'
 
 
 def empty(backup):

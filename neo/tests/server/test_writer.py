@@ -8,7 +8,7 @@ import pytest
 
 from ...backup.medium.local import LocalMedium
 from ...backup.store.errors import BackupError
-from ...protocol.limits import MiB
+from ...protocol.limits import MAX_WRITER_CLAIMS, MiB
 from ...protocol.types import WriterClaim
 from ...server.backup_place import check_may_write
 from ...server.claims import FILE, SavedClaims
@@ -113,6 +113,18 @@ def test_on_a_full_disk_the_time_of_the_record_shows_that_the_writer_is_alive(tw
         disk.relieve()
         assert writer.beat(record).token != before.token
         assert has_right(writer)
+
+
+def test_failed_attempts_to_replace_a_lost_record_leave_the_claim_alone(writers, backup):
+    writer = writers[0]
+    record = begin(writer)
+    shutil.rmtree(backup / 'writer')
+    backup.chmod(0o500)
+    for _ in range(MAX_WRITER_CLAIMS):
+        with as_everybody(), pytest.raises(PermissionError):
+            writer.take_over(None)
+    backup.chmod(0o700)
+    assert writer.claims.latest().site == record.site
 
 
 def test_a_cluster_that_gives_up_stays_without_the_right(writers):

@@ -135,10 +135,11 @@ class Life:
 
     def look(self, cluster, member):
         record = self.place.record
-        has_changed = member.seen is not None and member.seen[0] != record
+        is_other = member.seen is None or member.seen[0] != record
+        has_changed = is_other and member.seen is not None and member.seen[0] is not None
         if has_changed and self.is_foreign(cluster):
             cluster.foreign_seen.add(0)         # stands for the version that it saw before
-        if member.seen is None or has_changed:
+        if is_other:
             member.seen = record, self.now - record.written if record else 0, self.now
         turn = self.ask(cluster, member)
         data = self.data_of(cluster)

@@ -11,7 +11,8 @@ def claim_backup(master: MasterWithServing, peer: Peer, packet: ClaimBackup,
     master.status.check_runs()
     turns = master.serving.backup_turns
     turns.apply(packet)
-    answer = ClaimBackup.Answer(turns.claims, turns.holder(packet.key), not master.refusal)
+    answer = ClaimBackup.Answer(turns.claims, turns.holder(packet.key),
+                                turns.is_wanted(packet.key), not master.refusal)
 
     def reply() -> None:
         if peer.connection in master.peers:

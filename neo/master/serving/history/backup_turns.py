@@ -3,17 +3,15 @@
 from collections.abc import Callable
 from typing import NamedTuple
 
-from ....cluster.nodes.context import Gathering
 from ....cluster.nodes.node import Node
 from ....cluster.notes.declared import WRITER_CLAIMS, NotedClaim
 from ....cluster.writer_claims import merged
 from ....protocol.limits import MAX_WRITER_CLAIMS, WRITER_TURN
-from ....protocol.packets import ClaimBackup, ConfirmTerm
-from ....protocol.types import NodeKind, TurnRequest, WriterClaim
+from ....protocol.packets import ClaimBackup
+from ....protocol.types import TurnRequest, WriterClaim
 from ...leading.still_primary import Confirmation
 from ...members import Members
 from ...notes import Notes
-from ...tables import Tables
 
 MAX_TURNS = 2 * MAX_WRITER_CLAIMS       # a place without a record has a turn too
 
@@ -21,17 +19,19 @@ MAX_TURNS = 2 * MAX_WRITER_CLAIMS       # a place without a record has a turn to
 class Holder(NamedTuple):
     member: str
     until: float
+    is_wanted: bool = False     # another member has asked for this turn too
 
 
 class BackupTurns:
+    """`flush(then)` makes the notes durable."""
 
-    def __init__(self, node: Node, members: Members, tables: Tables, notes: Notes,
-                 confirmation: Confirmation) -> None:
+    def __init__(self, node: Node, members: Members, notes: Notes, confirmation: Confirmation,
+                 flush: Callable[[Callable[[], None]], None]) -> None:
         self._node = node
         self._members = members
-        self._tables = tables
         self._notes = notes
         self._confirmation = confirmation
+        self._flush = flush
         self._holders: dict[str, Holder] = {}
         self._writers: dict[str, str] = {}      # by site: the member that has noted its claim
         self.claims: tuple[WriterClaim, ...] = ()
@@ -61,6 +61,9 @@ class BackupTurns:
             return ''
         return found.member
 
+    def is_wanted(self, key: str) -> bool:
+        return any(holder.is_wanted for name, holder in self._holders.items() if name == key)
+
     def apply(self, request: ClaimBackup) -> None:
         self._move_turn(request.member, request.key, TurnRequest(request.turn))
         self.claims = merged(self.claims, request.saved)
@@ -70,19 +73,22 @@ class BackupTurns:
         self._write_note()
 
     def _move_turn(self, member: str, key: str, request: TurnRequest) -> None:
-        may_have_it = self.holder(key) in ('', member)
-        if request is TurnRequest.RELEASE and may_have_it:
-            self._holders.pop(key, None)
-        elif request is TurnRequest.INSIST or request is TurnRequest.ASK and may_have_it:
-            self._holders[key] = Holder(member, self._node.now + WRITER_TURN)
-            by_end = sorted(self._holders.items(), key=lambda item: item[1].until)
-            self._holders = dict(by_end[-MAX_TURNS:])
+        is_free = self.holder(key) in ('', member)
+        holder = self._holders.get(key, Holder(member, 0))
+        if holder.member != member:
+            holder = holder._replace(is_wanted=True)
+        if request is TurnRequest.RELEASE and is_free:
+            holder = holder._replace(until=0)
+        elif request is TurnRequest.INSIST or request is TurnRequest.ASK and is_free:
+            holder = holder._replace(member=member, until=self._node.now + WRITER_TURN)
+        self._holders[key] = holder
+        by_end = sorted(self._holders.items(), key=lambda item: item[1].until)
+        self._holders = dict(by_end[-MAX_TURNS:])
 
     def when_shared(self, then: Callable[[], None]) -> None:
-        """Call `then` once the next primary would know the present claims.  It would take a token
-        that only the backup has for that of another cluster."""
-        # On each connection, the question follows the note.
-        question = ConfirmTerm(self._tables.in_force.term)
-        storages = [peer for peer in self._members.obedient() if peer.kind == NodeKind.STORAGE]
-        Gathering(self._node, dict.fromkeys(storages, question),
-                  lambda node, answers: self._confirmation.ask(then))
+        """Call `then` once the next primary would know the present claims, even after a power cut.
+        It would take a token that only the backup has for that of another cluster."""
+        if self._members.fellows:
+            self._flush(lambda: self._confirmation.ask(then))
+        else:
+            then()                      # no other member can run the cluster without this one
