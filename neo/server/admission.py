@@ -83,6 +83,8 @@ class Admission:
         self._problem = message.get('problem', self._problem)
         if 'verdict' in message:
             self._verdict = Verdict[message['verdict']]
+        if message.get('is_up_to_date') and self._is_looking:
+            self._verdict = Verdict.WAIT
         if message.get('awaits_cluster') and self._is_looking:
             # The cluster's start is not the store's fault, and applications wait for it anyway.
             self._looks_until = self._now + FIRST_LOOK

@@ -6,7 +6,7 @@ from ..local.forked import Channel
 from ..protocol.packets import DescribeCluster
 from ..protocol.types import TurnRequest
 from ..runtime.ask import NoAnswer
-from .backup_place import BackupPlace
+from .backup_place import FAILURES, BackupPlace
 from .lookout import Lookout
 from .own_cluster import OwnCluster
 from .right_to_write import (BEAT, Data, Decision, Facts, Record, Turn, Verdict, decide, is_own,
@@ -36,6 +36,7 @@ class Candidacy:
     def become_writer(self) -> Record:
         """Wait until this member writes the backup, and return its first record."""
         self._report_first_impression()
+        self._admit_early()
         while True:
             try:
                 if record := self._attempt():
@@ -54,6 +55,18 @@ class Candidacy:
                 self._channel.send(verdict=Verdict.FOREIGN.name, problem='')
         elif claim and was_writer(claim) and claim.token and not is_own(claim, record):
             self._channel.send(is_suspect=True)
+
+    def _admit_early(self) -> None:
+        """A whole look takes many requests, and the usual restart need not wait for it."""
+        if self._volume.awaits_restore or self.lookout.record is None:
+            return
+        last_saved = None
+        with suppress(*FAILURES):       # the look reports that
+            last_saved = self._site.backups.last_tid()
+        description = self._wait_for_cluster()
+        has_reached_it = last_saved is not None and last_saved <= description.last_tid
+        if has_reached_it and self._writer.is_own(self.lookout.record):
+            self._channel.send(is_up_to_date=True)
 
     def _attempt(self) -> Record | None:
         facts = self.lookout.look(self._wait_for_cluster())
@@ -83,7 +96,8 @@ class Candidacy:
         while not (description := self._cluster.wait_running(BEAT, on_starting=report)):
             record = self._writer.read() if self._is_alone else None
             if record and is_own(self._writer.claims.of(record.site), record):
-                self._writer.touch(record, record.has_stopped)
+                with suppress(Superseded):
+                    self._writer.touch(record, record.has_stopped)
         return description
 
     def _report(self, facts: Facts, verdict: Verdict) -> None:
@@ -103,9 +117,11 @@ class Candidacy:
             self._stand_by(facts, record, key)
         elif decision.wait:
             self._writer.stays(record, min(decision.wait, LONGEST_WATCH))
-        elif facts.turn is Turn.OTHER:
-            time.sleep(ASK_AGAIN if decision.verdict is Verdict.UNDECIDED else BEAT)
+        elif decision.verdict is Verdict.UNDECIDED:
+            time.sleep(ASK_AGAIN)
         else:
+            # Another member may have the real place.
+            self._writer.claims.ask(key, TurnRequest.RELEASE)
             time.sleep(BEAT)
 
     def _stand_by(self, facts: Facts, record: Record, key: str) -> None:

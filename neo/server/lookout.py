@@ -68,6 +68,7 @@ class Lookout:
         return Facts(record, claims.of(record.site) if record else claims.latest(), data,
                      claims.turn, self._age, max(0.0, began - self._since), has_changed,
                      has_own_clock=not self._site.backups.is_bucket,
+                     may_be_other_disk=record is not None and writer.may_be_other_disk(record),
                      saved_in=self._saved_in(data),
                      is_new=self._volume.awaits_restore and not has_site,
                      is_serving=claims.is_serving or self._has_served_unchecked(description))

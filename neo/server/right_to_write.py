@@ -61,6 +61,7 @@ class Facts:
     watched: float = 0          # seconds since then
     has_changed: bool = False   # this member has just seen another record there
     has_own_clock: bool = False         # the age is reliable, as in a directory
+    may_be_other_disk: bool = False     # it is a directory, and another member has written last
     # The tenure in which this very place was last known to have a backup of this cluster.
     saved_in: str | None = None
     is_new: bool = False        # the volume awaits a restore
@@ -96,18 +97,22 @@ def decide(facts: Facts) -> Decision:
         return _without_record(facts)
     if claim is None or not (was_writer(claim) or is_own(claim, record)):
         return _as_stranger(facts, record)
-    if is_own(claim, record):
+    if is_own(claim, record, facts.may_be_other_disk):
         return _as_last_writer(facts, claim, record)
+    if is_own(claim, record):           # this member has only a mirror of the backup
+        return Decision(Verdict.FOREIGN)
     return _as_former_writer(facts, claim, record)
 
 
-def is_own(claim: WriterClaim | None, record: Record | None) -> bool:
+def is_own(claim: WriterClaim | None, record: Record | None, must_be_last: bool = False) -> bool:
     """Return whether the cluster with this claim has written the record."""
-    if claim is None or record is None or not record.token:
+    if claim is None or record is None:
         return False
+    if record.token in (claim.token, claim.next_token):
+        return True
     # An earlier beat is the cluster's own past: the backup was brought back from a mirror.
-    is_past = record.beat < claim.beat and record.tenure == claim.token[:HALF]
-    return is_past or record.token in (claim.token, claim.next_token)
+    is_past = record.beat <= claim.beat and record.tenure == claim.next_token[:HALF]
+    return is_past and not must_be_last
 
 
 def was_writer(claim: WriterClaim) -> bool:
@@ -161,7 +166,7 @@ def _as_last_writer(facts: Facts, claim: WriterClaim, record: Record) -> Decisio
     if facts.data is Data.UNKNOWN:
         return Decision(Verdict.UNDECIDED)
     if facts.data is Data.LACKING:      # its database is older than its claim
-        return _as_outdated(facts, claim, record.token)
+        return _as_outdated(facts, claim._replace(next_token=''), record.token)
     if facts.data is Data.OF_OTHER_CLUSTER and not facts.is_new:        # a takeover was interrupted
         return Decision(Verdict.FOREIGN)
     # A writer that has crashed looks like a fresh copy of one that is alive.
@@ -178,7 +183,7 @@ def _as_former_writer(facts: Facts, claim: WriterClaim, record: Record) -> Decis
     if facts.is_new:
         return Decision(Verdict.FOREIGN)
     if facts.has_changed or claim.rival not in ('', record.token):
-        return _as_outdated(facts, claim._replace(beat=max(claim.beat, record.beat)), ALIVE)
+        return _as_outdated(facts, claim, ALIVE)
     outdated = _as_outdated(facts, claim, record.token)
     if facts.data is not Data.ALL or facts.turn is Turn.UNRULED:
         return outdated
@@ -189,17 +194,18 @@ def _as_former_writer(facts: Facts, claim: WriterClaim, record: Record) -> Decis
 
 
 def _as_outdated(facts: Facts, claim: WriterClaim, rival: str) -> Decision:
-    """Nothing from outside stops a running site, not even at its next start."""
+    """Nothing from outside stops a running site, not even at its next start.  The claim keeps its
+    last token: this may be a clone of the backup, which was mounted by mistake."""
     if facts.is_serving or claim.token == SERVED:
         verdict = Verdict.FOREIGN
         token = SERVED
     else:
         verdict = Verdict.OUTDATED
         token = OUTDATED
-    is_recorded = (claim.token, claim.rival) == (token, rival)
-    if is_recorded or facts.turn is not Turn.OWN:
+    claim = claim._replace(token=token, rival=rival)
+    if claim == facts.claim or facts.turn is not Turn.OWN:
         return Decision(verdict)
-    return Decision(verdict, claim=WriterClaim(claim.site, claim.beat, token, '', rival))
+    return Decision(verdict, claim=claim)
 
 
 def _after(seconds: float, facts: Facts, then: Verdict, meanwhile: Verdict) -> Decision:
@@ -223,6 +229,8 @@ def next_beat(last: Record, claim: WriterClaim | None, fresh: str,
         token = OUTDATED if is_intact(claim) else claim.token
         claim = WriterClaim(last.site, beat + 1, token, fresh, claim.rival)
         return claim, Record(last.site, beat + 2, fresh)
+    if not is_intact(claim):            # the new claim has to outrank that verdict
+        beat = max(last.beat, claim.beat + 1)
     token = last.tenure + fresh[HALF:]
     if claim.token == last.token:
         token = claim.next_token        # that write has failed, but may still arrive

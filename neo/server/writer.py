@@ -72,7 +72,12 @@ class Writer:
             return False
         with suppress(*NO_CLUSTER):     # the volume knows too, if it has been the writer
             self.claims.ask(record.site, TurnRequest.NONE)
-        return is_own(self.claims.of(record.site), record)
+        return is_own(self.claims.of(record.site), record, self.may_be_other_disk(record))
+
+    def may_be_other_disk(self, record: Record) -> bool:
+        """Members can have different directories with the same record, if one is a mirror."""
+        is_last_writer = self.claims.of(record.site) in self.claims.saved.read()
+        return not (self._medium.is_remote or is_last_writer)
 
     # -- writing ----------------------------------------------------------------------------------
     def take_over(self, seen: Record | None, request: TurnRequest = TurnRequest.INSIST) -> Record:
@@ -166,7 +171,7 @@ class Writer:
             return
         claim = self.claims.of(record.site)
         if claim is not None and was_writer(claim):
-            lost = WriterClaim(claim.site, max(claim.beat, record.beat), SERVED, '', ALIVE)
+            lost = WriterClaim(claim.site, claim.beat, SERVED, '', ALIVE)
             self.claims.saved.add(lost)
             self.claims.ask(claim.site, TurnRequest.NONE)
 

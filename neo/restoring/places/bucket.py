@@ -47,6 +47,10 @@ class SiteBucket(SitePlace):
                is_for_time: bool = False) -> str:
         return self._generations().latest(self.access, inform, is_for_time).url
 
+    def last_tid(self) -> int:
+        written = self._generations().written
+        return written[-1].last if written else 0
+
     def before(self, location: str) -> list[str]:
         found = NAME.fullmatch(location.rstrip('/').rpartition('/')[2])
         if found is None or found[1] == '1':

@@ -63,6 +63,9 @@ class SiteDirectory(SitePlace):
             is_used = any(branch.complete or branch.problem for branch in directory.branches)
         return str(self._path) if is_used else earlier[-1]
 
+    def last_tid(self) -> int:
+        return _last_tid(self._path)
+
     def before(self, location: str) -> list[str]:
         return list(takewhile(lambda other: Path(other) != Path(location), self.earlier()))
 

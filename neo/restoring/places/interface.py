@@ -48,6 +48,10 @@ class SitePlace(ABC):
         UsageError if that is in doubt, unless the backup `is_for_time`, which decides by itself."""
 
     @abstractmethod
+    def last_tid(self) -> int:
+        """Return the highest tid in the names of the latest backup, or 0.  This reads no file."""
+
+    @abstractmethod
     def before(self, location: str) -> list[str]:
         """Return the backups of the clusters before the one with this backup, oldest first."""
 

@@ -61,7 +61,8 @@ def test_the_wait_for_the_first_look_begins_when_the_cluster_runs(start):
     assert not admission.refusal()
 
 
-@pytest.mark.parametrize('report', [{'verdict': 'WAIT'}, {'problem': 'the store is down'}])
+@pytest.mark.parametrize('report', [{'verdict': 'WAIT'}, {'is_up_to_date': True},
+                                    {'problem': 'the store is down'}])
 def test_a_volume_that_another_has_followed_waits_for_the_verdict(start, report):
     admission = start()
     admission.report({'is_suspect': True})
@@ -75,7 +76,7 @@ def test_a_volume_that_another_has_followed_waits_for_the_verdict(start, report)
 def test_a_refusal_lasts_until_the_cluster_has_the_right(start, verdict, text):
     admission = start()
     admission.report({'verdict': verdict})
-    admission.report({'problem': 'the store is down'})
+    admission.report({'problem': 'the store is down', 'is_up_to_date': True})
     admission.tick(2 * FIRST_LOOK)
     assert text in admission.refusal() and not admission.problem() and admission.needs_decision
     admission.report({'verdict': 'WAIT', 'problem': ''})

@@ -23,7 +23,7 @@ def claim(beat):
 
 
 def verdict(first, rival, beat=4):
-    return WriterClaim('site', beat, first, '', rival)
+    return claim(beat)._replace(token=first, rival=rival)
 
 
 RECORD = Record('site', 7, token(7), written=1000)
@@ -52,6 +52,11 @@ CASES = [
     (PRODUCTION, {'data': Data.OF_OTHER_CLUSTER}, Verdict.FOREIGN),
     (PRODUCTION, {'data': Data.OF_OTHER_CLUSTER, 'is_new': True}, Verdict.WRITE),
     (PRODUCTION, {'claim': WriterClaim('site', 5, SERVED, token(7), '')}, Verdict.WRITE),
+    (PRODUCTION, {'claim': claim(7), 'may_be_other_disk': True}, Verdict.WRITE),
+    (PRODUCTION, {'claim': claim(8), 'may_be_other_disk': True}, Verdict.FOREIGN),
+    # It has once been started beside a clone of its backup.
+    (PRODUCTION, {'claim': verdict(OUTDATED, ALIVE, 6)}, Verdict.WRITE),
+    (PRODUCTION, {'claim': verdict(OUTDATED, ALIVE, 7)}, Verdict.WRITE),
     # A snapshot.
     (SNAPSHOT, {}, Verdict.TAKE_OVER, 0, FIRST_SIGHT),
     (SNAPSHOT, {'age': 20}, Verdict.WATCH, SILENCE - 20, FIRST_SIGHT),
@@ -65,14 +70,15 @@ CASES = [
     # It lacks commits, or nobody can tell.
     *[(SNAPSHOT, {'data': data}, Verdict.OUTDATED, 0, FIRST_SIGHT)
       for data in Data if data is not Data.ALL],
-    (PRODUCTION, {'data': Data.LACKING}, Verdict.OUTDATED, 0, verdict(OUTDATED, RECORD.token, 6)),
+    (PRODUCTION, {'data': Data.LACKING}, Verdict.OUTDATED, 0,
+     WriterClaim('site', 6, OUTDATED, '', RECORD.token)),
     (WATCHING, {'data': Data.LACKING}, Verdict.OUTDATED),
     (WATCHING, {'data': Data.LACKING, 'is_serving': True}, Verdict.FOREIGN, 0,
      verdict(SERVED, RECORD.token)),
     # A copy that has seen production write.
-    (SNAPSHOT, {'has_changed': True}, Verdict.OUTDATED, 0, verdict(OUTDATED, ALIVE, 7)),
+    (SNAPSHOT, {'has_changed': True}, Verdict.OUTDATED, 0, verdict(OUTDATED, ALIVE)),
     (WATCHING, {'record': RECORD._replace(token=token(8))}, Verdict.OUTDATED, 0,
-     verdict(OUTDATED, ALIVE, 7)),
+     verdict(OUTDATED, ALIVE)),
     (SNAPSHOT, {'claim': verdict(OUTDATED, ALIVE)}, Verdict.OUTDATED),
     (SNAPSHOT, {'claim': verdict(SERVED, ALIVE)}, Verdict.FOREIGN),
     (SNAPSHOT, {'claim': verdict(SERVED, RECORD.token)}, Verdict.TAKE_OVER),
@@ -116,8 +122,7 @@ def test_the_decision(case):
 
 def test_only_its_own_tenure_is_the_past_of_a_cluster():
     assert not is_own(claim(50), RECORD._replace(token=token(7, 'b' * 16)))
-    assert not is_own(claim(7), RECORD._replace(token=token(99)))
-    assert not is_own(verdict(SERVED, ALIVE), RECORD._replace(token=''))
+    assert not is_own(claim(6), RECORD._replace(token=token(99)))
     assert not is_own(None, RECORD) and not is_own(claim(7), None)
 
 
@@ -134,9 +139,15 @@ def test_a_beat_keeps_the_tenure_and_repeats_a_token_that_may_still_arrive():
     assert next_beat(RECORD, noted, token(0)) == (noted, record)
 
 
+def test_a_beat_ends_a_verdict():
+    before = verdict(SERVED, ALIVE, 9)
+    noted, _ = next_beat(RECORD, before, FRESH)
+    assert merged([before], [noted]) == (noted,)
+
+
 @pytest.mark.parametrize('before, expected', [
     (None, Verdict.FOREIGN), (claim(4), Verdict.TAKE_OVER), (FIRST_SIGHT, Verdict.TAKE_OVER),
-    (verdict(OUTDATED, ALIVE, 9), Verdict.OUTDATED), (verdict(SERVED, ALIVE), Verdict.FOREIGN)])
+    (verdict(OUTDATED, ALIVE), Verdict.OUTDATED), (verdict(SERVED, ALIVE), Verdict.FOREIGN)])
 def test_a_takeover_counts_only_once_the_backup_has_it(before, expected):
     noted, record = next_beat(RECORD, before, FRESH, is_takeover=True)
     assert decide(replace(PRODUCTION, claim=noted)).verdict is expected

@@ -86,6 +86,18 @@ def test_a_backup_that_comes_back_from_its_mirror_is_continued(writers, backup, 
     assert writer.beat(writer.read()).beat >= record.beat
 
 
+def test_an_older_directory_counts_only_for_the_member_that_has_written_last(writers, two_volumes,
+                                                                             backup, tmp_path):
+    writer = writers[0]
+    record = begin(writer)
+    shutil.copytree(backup, tmp_path / 'mirror')
+    writer.beat(writer.beat(record))
+    mirror = Writer(LocalMedium(str(tmp_path / 'mirror')), two_volumes[0])
+    assert has_right(mirror)
+    SavedClaims(two_volumes[0]).remove(record.site)
+    assert has_right(writer) and not has_right(mirror)
+
+
 @pytest.mark.parametrize('content', [
     b'\0' * 50, b'{"site": "", "beat": 1, "token": "t", "stopped": false}',
     b'{"site": "s", "beat": -1, "token": "t", "stopped": false}'])

@@ -145,8 +145,8 @@ class Life:
         data = self.data_of(cluster)
         _, age, since = member.seen
         decision = decide(Facts(record, self.claim_of(cluster), data, turn, age, self.now - since,
-                                has_changed, False, member.saved_in, cluster.is_new,
-                                cluster.is_serving))
+                                has_changed, saved_in=member.saved_in, is_new=cluster.is_new,
+                                is_serving=cluster.is_serving))
         self.judge_look(cluster, turn, decision.verdict)
         member.verdict = decision.verdict
         if decision.claim:
@@ -239,8 +239,8 @@ class Life:
             return
         self.check(not cluster.is_new or place.author == cluster.name,
                    'a new cluster takes a site over', cluster)
-        self.check(len(cluster.foreign_seen) < 2, 'it has seen production write', cluster)
         if self.is_foreign(cluster):
+            self.check(len(cluster.foreign_seen) < 2, 'it has seen production write', cluster)
             self.check(self.now - place.record.written >= SILENCE, 'the writer is alive', cluster)
             self.met.add('snapshot')
         cluster.foreign_seen.clear()
