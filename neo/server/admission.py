@@ -88,8 +88,8 @@ class Admission:
         if message.get('awaits_cluster') and self._is_looking:
             # The cluster's start is not the store's fault, and applications wait for it anyway.
             self._looks_until = self._now + FIRST_LOOK
-        if message.get('is_suspect') and self._is_looking:
-            self._looks_until = inf
+        if 'is_suspect' in message and self._is_looking:
+            self._looks_until = inf if message['is_suspect'] else self._now + FIRST_LOOK
         is_new_site = message.get('is_free') and not self._volume.was_set_aside
         if self.awaits_restore and (is_new_site or message.get('has_site')):
             self._volume.end_wait()

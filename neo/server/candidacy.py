@@ -16,6 +16,7 @@ from .writer import Superseded
 
 ASK_AGAIN = 3.0                 # seconds between two requests for another member's turn
 LONGEST_WATCH = 2 * BEAT        # … and between two looks, each of which renews the turn
+MOST_UNANSWERED = 5             # attempts in a row, each of which has found the cluster running
 WITH_RIGHT = Verdict.WRITE, Verdict.TAKE_OVER, Verdict.WAIT
 
 
@@ -32,18 +33,24 @@ class Candidacy:
         self._cluster = cluster
         self._channel = channel
         self._is_alone = is_alone
+        self._was_emptied = False
 
     def become_writer(self) -> Record:
         """Wait until this member writes the backup, and return its first record."""
         self._report_first_impression()
         self._admit_early()
+        unanswered = 0
         while True:
             try:
                 if record := self._attempt():
                     return record
+                unanswered = 0
             except Superseded:          # the next look shows by whom
                 pass
             except NoAnswer:            # the cluster has stopped again, or elects a primary
+                unanswered += 1
+                if unanswered == MOST_UNANSWERED:
+                    raise
                 time.sleep(1)
 
     def _report_first_impression(self) -> None:
@@ -55,6 +62,9 @@ class Candidacy:
                 self._channel.send(verdict=Verdict.FOREIGN.name, problem='')
         elif claim and was_writer(claim) and claim.token and not is_own(claim, record):
             self._channel.send(is_suspect=True)
+            self._wait_for_cluster()
+            if self._writer.is_own(record):     # another member has continued the backup
+                self._channel.send(is_suspect=False)
 
     def _admit_early(self) -> None:
         """A whole look takes many requests, and the usual restart need not wait for it."""
@@ -69,8 +79,13 @@ class Candidacy:
             self._channel.send(is_up_to_date=True)
 
     def _attempt(self) -> Record | None:
+        files_before = self.lookout.files
         facts = self.lookout.look(self._wait_for_cluster())
         decision = decide(facts)
+        self._was_emptied |= decision.verdict is Verdict.EMPTIED
+        if self._was_emptied and self.lookout.files != files_before:
+            time.sleep(BEAT)            # the files are still arriving from the off-site copy
+            return None
         self._report(facts, decision.verdict)
         key = self._writer.key_of_turn(facts.record)
         if decision.claim is not None:

@@ -22,11 +22,12 @@ OF_THIS_CLUSTER = AS_DATA.values()
 
 
 class Lookout:
-    """As of the last look, `location` is the cluster's own backup, and `error` says why the data
-    was unknown.  The methods raise FAILURES."""
+    """As of the last look, `location` is the cluster's own backup, which has so many `files`, and
+    `error` says why the data was unknown.  The methods raise FAILURES."""
 
     def __init__(self, site: BackupPlace, volume: Volume, cluster: OwnCluster) -> None:
         self.location = ''
+        self.files = 0
         self.error: Exception | None = None
         self._site = site
         self._volume = volume
@@ -94,6 +95,7 @@ class Lookout:
             return Data.OF_OTHER_CLUSTER
         with backups.access.opened(self.location) as directory:
             directory.inspect()
+            self.files = len(directory.intact) + len(directory.damaged)
             if directory.branches:
                 return self._compare(directory, description)
         return Data.NOT_BEGUN if self._site.latest_cluster() else Data.NO_SITE

@@ -72,6 +72,14 @@ def test_a_volume_that_another_has_followed_waits_for_the_verdict(start, report)
     assert not admission.refusal()
 
 
+def test_an_old_member_of_the_writing_cluster_waits_no_longer_than_any_other(start):
+    admission = start()
+    admission.report({'is_suspect': True})
+    admission.report({'is_suspect': False})
+    admission.tick(FIRST_LOOK)
+    assert not admission.refusal()
+
+
 @pytest.mark.parametrize('verdict, text', [('WATCH', 'has been silent'), ('OUTDATED', 'or a copy')])
 def test_a_refusal_lasts_until_the_cluster_has_the_right(start, verdict, text):
     admission = start()
