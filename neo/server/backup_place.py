@@ -1,6 +1,6 @@
 """The backup of a neoserver's site: whose it is, and how another cluster takes it over."""
 import os
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from contextlib import closing, suppress
 
 from transaction.interfaces import TransientError
@@ -109,6 +109,12 @@ class BackupPlace:
         with self.backups.access.opened(location) as directory, directory.writing():
             directory.timelines.add((), [start])
         return earlier
+
+
+def endpoint_in(environment: Mapping[str, str]) -> str:
+    """Return '' if only the AWS configuration knows it."""
+    endpoint = environment.get('AWS_ENDPOINT_URL_S3') or environment.get('AWS_ENDPOINT_URL', '')
+    return endpoint.rstrip('/')
 
 
 def check_mounted(location: str) -> None:

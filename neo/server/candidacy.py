@@ -2,6 +2,7 @@
 import time
 from contextlib import suppress
 
+from ..cluster.writer_claims import ALIVE
 from ..local.forked import Channel
 from ..protocol.packets import DescribeCluster
 from ..protocol.types import TurnRequest
@@ -16,6 +17,8 @@ from .writer import Superseded
 
 ASK_AGAIN = 3.0                 # seconds between two requests for another member's turn
 LONGEST_WATCH = 2 * BEAT        # … and between two looks, each of which renews the turn
+LOOK_AGAIN = 300.0              # … between two looks at a bucket that this cluster may not write
+LOOK_FOR_FILES = 60.0           # … or that has lost its files
 MOST_UNANSWERED = 5             # attempts in a row, each of which has found the cluster running
 WITH_RIGHT = Verdict.WRITE, Verdict.TAKE_OVER, Verdict.WAIT
 
@@ -60,6 +63,8 @@ class Candidacy:
         if self._volume.awaits_restore:
             if self._site.latest_cluster() is not None:
                 self._channel.send(verdict=Verdict.FOREIGN.name, problem='')
+            elif record is None:
+                self._channel.send(verdict=Verdict.WAIT.name, is_free=True)
         elif claim and was_writer(claim) and claim.token and not is_own(claim, record):
             self._channel.send(is_suspect=True)
             self._wait_for_cluster()
@@ -68,14 +73,17 @@ class Candidacy:
 
     def _admit_early(self) -> None:
         """A whole look takes many requests, and the usual restart need not wait for it."""
-        if self._volume.awaits_restore or self.lookout.record is None:
+        record = self.lookout.record
+        if self._volume.awaits_restore or record is None:
             return
         last_saved = None
         with suppress(*FAILURES):       # the look reports that
             last_saved = self._site.backups.last_tid()
         description = self._wait_for_cluster()
         has_reached_it = last_saved is not None and last_saved <= description.last_tid
-        if has_reached_it and self._writer.is_own(self.lookout.record):
+        # Asking the primary takes longer than reading the volume.
+        is_known = is_own(self._writer.claims.of(record.site), record)
+        if has_reached_it and (is_known or self._writer.is_own(record)):
             self._channel.send(is_up_to_date=True)
 
     def _attempt(self) -> Record | None:
@@ -137,14 +145,38 @@ class Candidacy:
         else:
             # Another member may have the real place.
             self._writer.claims.ask(key, TurnRequest.RELEASE)
+            self._wait_for_news(facts, decision.verdict, key)
+
+    def _wait_for_news(self, facts: Facts, verdict: Verdict, key: str) -> None:
+        """Such a verdict can last for weeks, and each look costs a bucket ten listings."""
+        seconds = LOOK_AGAIN
+        if verdict is Verdict.EMPTIED:
+            seconds = LOOK_FOR_FILES
+        elif facts.data is Data.NO_SITE or verdict is Verdict.WATCH:
+            seconds = BEAT
+        if not self._site.backups.is_bucket:
+            seconds = BEAT
+        claims = self._writer.claims
+        known = claims.noted, claims.is_serving
+        claim = claims.of(key)
+        has_yet_to_see_a_write = claim is not None and was_writer(claim) and claim.rival != ALIVE
+        for beat in range(1, int(seconds / BEAT)):
             time.sleep(BEAT)
+            claims.ask(key, TurnRequest.NONE)
+            if (claims.noted, claims.is_serving) != known:
+                return
+            # A living writer shows at the first beats.  Later, a listing each minute is enough.
+            is_due = has_yet_to_see_a_write and (beat < 3 or beat % 6 == 0)
+            if is_due and self._writer.read() != facts.record:
+                return
+        time.sleep(BEAT)
 
     def _stand_by(self, facts: Facts, record: Record, key: str) -> None:
         """Wait for the turn.  That costs the store no request."""
         claims = self._writer.claims
         self._channel.send(problem='')
         claims.leave_to_holder(record.site)
-        if facts.data is not Data.ALL:
+        if facts.data in (Data.NO_SITE, Data.NOT_BEGUN):
             time.sleep(BEAT)            # this member has yet to see the backup's first file
             return
         self.lookout.remember_backup(record)

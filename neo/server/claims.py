@@ -62,8 +62,8 @@ def _is_valid(claim: WriterClaim) -> bool:
 
 
 class Claims:
-    """`turn`, `holder` and `is_serving` are as of the last `ask`.  The turn `is_wanted` once
-    another member has asked for it."""
+    """The `noted` claims, `turn`, `holder` and `is_serving` are as of the last `ask`.  The turn
+    `is_wanted` once another member has asked for it."""
 
     def __init__(self, directory: str) -> None:
         self.saved = SavedClaims(directory)
@@ -72,7 +72,7 @@ class Claims:
         self.is_serving = False
         self.is_wanted = False
         self._conf = str(Path(directory, CONF))
-        self._noted: tuple[WriterClaim, ...] = ()
+        self.noted: tuple[WriterClaim, ...] = ()
 
     @cached_property
     def _admin(self) -> Connection:
@@ -83,12 +83,12 @@ class Claims:
         return readable(admin_addresses(settings_by_file(self._conf))[0])
 
     def of(self, site: str) -> WriterClaim | None:
-        claims = merged(self._noted, self.saved.read())
+        claims = merged(self.noted, self.saved.read())
         return next((claim for claim in claims if claim.site == site), None)
 
     def latest(self) -> WriterClaim | None:
         """Return the claim to the backup that this member, or else its cluster, wrote last."""
-        claims = [*filter(was_writer, self._noted), *filter(was_writer, self.saved.read())]
+        claims = [*filter(was_writer, self.noted), *filter(was_writer, self.saved.read())]
         return self.of(claims[-1].site) if claims else None
 
     def ask(self, key: str, request: TurnRequest, new: WriterClaim | None = None,
@@ -105,7 +105,7 @@ class Claims:
             self.holder = ''
             self.is_serving = True
             return
-        self._noted = tuple(answer.claims)
+        self.noted = tuple(answer.claims)
         self.turn = Turn.OWN if answer.holder == self._member else Turn.OTHER
         self.holder = answer.holder
         self.is_serving = answer.is_serving

@@ -9,7 +9,7 @@ from ..cluster.ids import time_of
 from ..cluster.monitoring.health import is_restoring
 from ..protocol.packets import DescribeCluster
 from ..protocol.types import TurnRequest
-from .backup_place import FAILURES, BackupPlace
+from .backup_place import FAILURES, BackupPlace, endpoint_in
 from .last_place import LastPlace, Sighting
 from .own_cluster import OwnCluster
 from .right_to_write import Data, Facts, Record, was_writer
@@ -33,6 +33,9 @@ class Lookout:
         self._volume = volume
         self._cluster = cluster
         self._cluster_id = b''
+        self._address = site.place
+        if site.backups.is_bucket:      # the same URL at another provider is another place
+            self._address += ' ' + endpoint_in(os.environ)
         self._last_place = LastPlace(str(volume.path))
         self.record = site.writer.read()
         self._age = age_of(self.record)
@@ -115,12 +118,12 @@ class Lookout:
         return self._last_place.sighting == self._sighting(record)
 
     def _sighting(self, record: Record) -> Sighting:
-        return Sighting(self._site.place, self._cluster_id.hex(), record.tenure)
+        return Sighting(self._address, self._cluster_id.hex(), record.tenure)
 
     def _saved_in(self, data: Data) -> str | None:
         last = self._last_place.sighting
         if last is not None:
-            is_same = (last.place, last.cluster_id) == (self._site.place, self._cluster_id.hex())
+            is_same = (last.place, last.cluster_id) == (self._address, self._cluster_id.hex())
             return last.tenure if is_same else None
         if self.record is None and data is Data.NO_SITE and self._was_reported():
             return ''

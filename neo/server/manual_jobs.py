@@ -2,7 +2,6 @@
 the server's backup pauses it (docs/design/server.md, "Commands beside the server")."""
 import os
 import time
-from collections.abc import Mapping
 from contextlib import closing, suppress
 from dataclasses import dataclass, replace
 
@@ -12,7 +11,7 @@ from ..backup.store.errors import BackupError, Busy
 from ..cli.console import Console
 from ..local import control
 from ..restoring.places import site_of
-from .backup_place import BackupPlace, check_may_write, check_mounted
+from .backup_place import BackupPlace, check_may_write, check_mounted, endpoint_in
 from .pause import Pause
 
 ANSWER = 10.0                   # seconds in which a supervisor describes itself
@@ -39,20 +38,14 @@ def server_backup(volume: str | None, location: str, access: Access) -> ServerBa
     if facts is None or facts['place'] is None:
         return None
     if is_in_bucket(location):
-        endpoints = {access.endpoint.rstrip('/') or _endpoint(os.environ),
-                     _endpoint(facts['environment'])}
+        endpoints = {access.endpoint.rstrip('/') or endpoint_in(os.environ),
+                     endpoint_in(facts['environment'])}
         is_same = site_of(location) == facts['place'] and len(endpoints - {''}) < 2
     else:
         is_same = os.path.realpath(location) == os.path.realpath(facts['place'])
     if not is_same:
         return None
     return ServerBackup(volume, facts['place'], facts['key_file'], facts.get('keep'))
-
-
-def _endpoint(environment: Mapping[str, str]) -> str:
-    """Return '' if only the AWS configuration knows it."""
-    endpoint = environment.get('AWS_ENDPOINT_URL_S3') or environment.get('AWS_ENDPOINT_URL', '')
-    return endpoint.rstrip('/')
 
 
 def check_may_change(request: JobRequest, volume: str | None) -> None:
