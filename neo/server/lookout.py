@@ -99,7 +99,7 @@ class Lookout:
         with backups.access.opened(self.location) as directory:
             directory.inspect()
             self.files = len(directory.intact) + len(directory.damaged)
-            if directory.branches:
+            if self.files:
                 return self._compare(directory, description)
         return Data.NOT_BEGUN if self._site.latest_cluster() else Data.NO_SITE
 

@@ -194,8 +194,9 @@ class Directory:
         if harmed:
             self._harmed |= harmed
             self.refresh()
-        if self.watch and (self.current or not self.branches):
-            self.watch(bool(self.branches))
+        has_files = bool(self.intact or self.damaged)       # an extent may be left without them
+        if self.watch and (self.current or not has_files):
+            self.watch(has_files)
 
     def _list(self) -> list[str]:
         if not self.medium.is_remote:
