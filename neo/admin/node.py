@@ -21,6 +21,9 @@ from .throughput import Activity
 CTL, MASTER = NodeKind.CTL, NodeKind.MASTER
 LOOK, ACTIVITY = 'look', 'activity'     # timers: for the page
 LOOK_INTERVAL = 2.0
+# A neoserver refuses applications for a moment at each start, and /ready follows its end closely.
+REFUSAL = 'refusal'             # a timer
+REFUSAL_INTERVAL, REFUSAL_LOOKS = .1, 30
 
 
 class Look(Context):
@@ -32,6 +35,7 @@ class Look(Context):
         if type(answer) is DescribeIds.Answer:
             node.cluster_id, node.ids = answer.cluster_id, answer
             node.has_current_ids = True
+            node.follow_refusal()
         elif peer is node.primary:
             if type(answer) is DescribeVitals.Answer:
                 node.activity.record_vitals(answer.nodes)
@@ -70,6 +74,7 @@ class Admin(Node):
         self.phase, self.reason = ClusterState.RECOVERING, ''
         self.awaits_start = False
         self.has_current_ids = False    # `ids` was answered in the present state of the cluster
+        self._refusal_looks = 0         # that are left
         self.lookout.stop()
         self.primary = None             # Peer
         self.nodes = {}                 # node id -> NodeInfo
@@ -209,8 +214,17 @@ class Admin(Node):
         """A restore or a refresh begins with a new term, so /ready must not rely on `ids`."""
         self.note_state()
         self.has_current_ids = False
+        self._refusal_looks = REFUSAL_LOOKS
+        self._ask_for_ids()
+
+    def _ask_for_ids(self) -> None:
         if self.has_page and self.primary is not None and self.is_served():
             self.ask(self.primary, DescribeIds(), Look())
+
+    def follow_refusal(self) -> None:
+        if self._refusal_looks and self._refusal(self.ids):
+            self._refusal_looks -= 1
+            self.set_timer(REFUSAL, self.now + REFUSAL_INTERVAL, Admin._ask_for_ids)
 
     def why(self):
         """What the cluster waits for and since when, in words; empty if it does not."""

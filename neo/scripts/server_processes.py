@@ -168,7 +168,7 @@ class Processes:
 
     def _back_up(self, channel: Channel, log: Log) -> int:
         from ..server.backup_job import BackupJob
-        return BackupJob(self._backup, self._volume, channel, log, self._settings.is_alone).run()
+        return BackupJob(self._backup, self._volume, channel, log).run()
 
     def _check(self, channel: Channel, log: Log) -> int:
         from ..history.errors import reason

@@ -45,9 +45,8 @@ class BackupJob:
     _heartbeat: Heartbeat
 
     def __init__(self, backup: Backup, volume: Volume, channel: Channel,
-                 log: Callable[[int, str], None], is_alone: bool = True) -> None:
+                 log: Callable[[int, str], None]) -> None:
         self._settings = backup
-        self._is_alone = is_alone
         self._volume = volume
         self._cluster = OwnCluster(str(volume.path))
         self._disk = SharedDisk(backup.place, str(volume.path))
@@ -74,8 +73,7 @@ class BackupJob:
         return 0
 
     def _run_at(self, site: BackupPlace) -> None:
-        self._candidacy = Candidacy(site, self._volume, self._cluster, self._channel,
-                                    self._is_alone)
+        self._candidacy = Candidacy(site, self._volume, self._cluster, self._channel)
         try:
             self._write(site, self._candidacy.become_writer())
         except FAILURES:

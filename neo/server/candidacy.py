@@ -24,18 +24,16 @@ WITH_RIGHT = Verdict.WRITE, Verdict.TAKE_OVER, Verdict.WAIT
 
 
 class Candidacy:
-    """`channel` leads to the supervisor.  A server `is_alone` if its settings name no other.  The
-    methods raise FAILURES."""
+    """`channel` leads to the supervisor.  The methods raise FAILURES."""
 
     def __init__(self, site: BackupPlace, volume: Volume, cluster: OwnCluster,
-                 channel: Channel, is_alone: bool) -> None:
+                 channel: Channel) -> None:
         self.lookout = Lookout(site, volume, cluster)
         self._site = site
         self._writer = site.writer
         self._volume = volume
         self._cluster = cluster
         self._channel = channel
-        self._is_alone = is_alone
         self._was_emptied = False
 
     def become_writer(self) -> Record:
@@ -99,6 +97,8 @@ class Candidacy:
         if decision.claim is not None:
             self._writer.note_verdict(key, decision.claim)
         if self.lookout.error is not None:
+            with suppress(*FAILURES):
+                self._show_life()
             raise self.lookout.error
         if decision.verdict in WITH_RIGHT:
             self._volume.end_unchecked()
@@ -112,16 +112,22 @@ class Candidacy:
         return None
 
     def _wait_for_cluster(self) -> DescribeCluster.Answer:
-        """A lone server whose cluster is down still shows that the site is its own."""
         def report() -> None:
             self._channel.send(awaits_cluster=True)
 
         while not (description := self._cluster.wait_running(BEAT, on_starting=report)):
-            record = self._writer.read() if self._is_alone else None
-            if record and is_own(self._writer.claims.of(record.site), record):
-                with suppress(Superseded):
-                    self._writer.touch(record, record.has_stopped)
+            self._show_life()
         return description
+
+    def _show_life(self) -> None:
+        """A writer that cannot back up still keeps other clusters out, unless another member may
+        take its place."""
+        if self._writer.claims.is_wanted:
+            return
+        record = self._writer.read()
+        if record and is_own(self._writer.claims.of(record.site), record):
+            with suppress(Superseded):
+                self._writer.touch(record, record.has_stopped)
 
     def _report(self, facts: Facts, verdict: Verdict) -> None:
         # If the data cannot be read, that is the problem, unless the record says enough.

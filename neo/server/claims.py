@@ -20,6 +20,7 @@ from ..runtime.ask import Unsupported
 from .right_to_write import Turn, was_writer
 
 FILE = 'backup-writer.json'
+WANTED = 'backup-is-shared'     # an empty file: another member has asked for the turn
 
 
 class SavedClaims:
@@ -62,15 +63,14 @@ def _is_valid(claim: WriterClaim) -> bool:
 
 
 class Claims:
-    """The `noted` claims, `turn`, `holder` and `is_serving` are as of the last `ask`.  The turn
-    `is_wanted` once another member has asked for it."""
+    """The `noted` claims, `turn`, `holder` and `is_serving` are as of the last `ask`."""
 
     def __init__(self, directory: str) -> None:
         self.saved = SavedClaims(directory)
         self.turn = Turn.OTHER
         self.holder = ''
         self.is_serving = False
-        self.is_wanted = False
+        self._wanted = Path(directory, WANTED)
         self._conf = str(Path(directory, CONF))
         self.noted: tuple[WriterClaim, ...] = ()
 
@@ -81,6 +81,11 @@ class Claims:
     @cached_property
     def _member(self) -> str:
         return readable(admin_addresses(settings_by_file(self._conf))[0])
+
+    @property
+    def is_wanted(self) -> bool:
+        """Whether another member may be waiting for this one to fall silent."""
+        return self._wanted.exists()
 
     def of(self, site: str) -> WriterClaim | None:
         claims = merged(self.noted, self.saved.read())
@@ -109,7 +114,9 @@ class Claims:
         self.turn = Turn.OWN if answer.holder == self._member else Turn.OTHER
         self.holder = answer.holder
         self.is_serving = answer.is_serving
-        self.is_wanted |= answer.is_wanted
+        if answer.is_wanted and not self.is_wanted:
+            with suppress(OSError):     # the next answer says it again
+                replace_file(self._wanted, b'')
 
     def leave_to_holder(self, site: str) -> None:
         """Another member writes, and the primary has all that this volume knew.  NEO 2.8 would take

@@ -4,7 +4,7 @@ import re
 
 import pytest
 
-from neo.admin.node import ACTIVITY, Admin
+from neo.admin.node import ACTIVITY, REFUSAL, Admin
 from neo.admin.refusal import NOT_ASKED
 from neo.cluster.monitoring.activity import INTERVAL, NONE
 from neo.cluster.nodes import discovery, events
@@ -330,3 +330,10 @@ def test_each_term_is_asked_whether_it_admits_applications():
     restore = Refusal(RefusalCause.RESTORE, 'a restore has not finished')
     answer(restore)
     assert world.admin.latest().refusal == restore
+
+    timer, = [effect for effect in world.of(events.SetTimer) if effect.name == REFUSAL]
+    assert timer.at < world.now + 1
+    world.now = timer.at
+    world.step(events.TimerFired(REFUSAL))
+    answer(None)
+    assert world.admin.latest().refusal is None and not world.of(events.SetTimer)

@@ -117,9 +117,13 @@ def test_a_site_that_has_served_without_its_backup_is_admitted_at_later_starts(n
 
 
 @pytest.mark.release
-def test_a_server_whose_cluster_is_down_keeps_its_backup(new_server, backup):
+@pytest.mark.parametrize('has_lost_key', [False, True])
+def test_a_server_that_cannot_back_up_keeps_its_backup(new_server, backup, has_lost_key):
     production = stopped_site(new_server, backup)
-    (production.directory / 'storage.sqlite').write_bytes(b'damaged!' * 4096)
+    if has_lost_key:
+        production.variables['ENCRYPTION_KEY'] = backup.with_name('missing.key')
+    else:
+        (production.directory / 'storage.sqlite').write_bytes(b'damaged!' * 4096)
     production.start()
     staging = new_server('staging', BACKUP=backup).start()
     assert 'still writing' in staging.ctl('restore', '-y', status=1)
