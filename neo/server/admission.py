@@ -15,8 +15,8 @@ WITHOUT_RIGHT = Verdict.WATCH, Verdict.OUTDATED, Verdict.FOREIGN
 REFUSED = 'applications are refused, because '
 LOOKING = REFUSED + 'the backup in %(place)s is being looked at'
 UNREADABLE = (REFUSED + 'this volume is empty, and the backup in %(place)s may have the site, but'
-              ' cannot be read (%(problem)s). To start a new site anyway, run `neoctl resume'
-              ' --accept-data`')
+              ' cannot be read (%(problem)s). Check the place and the key in the settings of this'
+              ' server. To start a new site anyway, run `neoctl resume --accept-data`')
 AWAITED = (REFUSED + 'this volume is new, and the site is in the backup %(place)s. If its own'
            ' volume is on another machine, start the server there. If that is lost, run'
            ' `neoctl restore --in-place`. To begin a new site here, run `neoctl resume'
@@ -26,20 +26,19 @@ SUPERSEDED = (REFUSED + 'another volume has continued the backup in %(place)s, s
               ' there. To get the latest data here, run `neoctl restore --in-place`. To keep'
               ' the data of this volume as the site, run `neoctl resume --accept-data`. To run'
               ' it as a copy, remove the backup from its settings')
-WATCHING = (REFUSED + 'another volume has written the backup in %(place)s since this one did. This'
-            ' one has all of its transactions, and becomes the site once the other has been silent'
-            ' for a minute')
+WATCHING = (REFUSED + 'this volume looks like an up-to-date snapshot. The site opens by itself once'
+            ' the last writer of the backup in %(place)s has been silent for a minute')
 REFRESH = ('run `neobackup --restore --refresh` on the backup of production: see "Copy production'
            ' to a laptop" in docs/replace-relstorage.md')
-STAGING = 'remove the backup from the settings of this server, and ' + REFRESH
+STAGING = 'start this server with an empty volume and without a backup, and ' + REFRESH
 NOT_OWN = ('this site is NOT backed up, because it is not the writer of the backup in %(place)s.'
            ' Choose another place. If this is the real site, stop any other server, and run `neoctl'
            ' resume --accept-data`. If the real site is the one in the backup, and is lost, bring'
            ' it back with `neoctl restore --in-place`')
 VANISHED = ('this site is NOT backed up, because its backup has vanished from %(place)s. Mount its'
             ' disk, or bring the files back from the off-site copy. To begin a new backup there,'
-            ' first put that copy out of reach of its script, and run `neoctl resume'
-            ' --accept-data`')
+            ' first turn off the off-site script, which would erase that copy, and run `neoctl'
+            ' resume --accept-data`')
 NO_BACKUP = 'this site is not backed up: mount a directory at /backup, or set NEO_BACKUP'
 NO_BACKUP_OUTSIDE = 'this site is not backed up: give neoserver a --backup'
 

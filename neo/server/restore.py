@@ -1,5 +1,6 @@
 """`neoctl restore` beside a neoserver: what comes before and after the restore in place."""
 import os
+import shlex
 import time
 from argparse import Namespace
 from collections.abc import Iterator
@@ -103,6 +104,7 @@ class ServerRestore(RestoreDialog):
         if not separate_clusters(self._backup.backups, self.show, self._options.dry_run,
                                  self._pause.held):
             return
+        self._point_out_other_backup()
         if self._options.dry_run:
             self._record = self._backup.writer.read()
         else:
@@ -121,6 +123,15 @@ class ServerRestore(RestoreDialog):
             if changed := self._cluster.set_keep_history(period, is_restored=True):
                 self.show(changed)
         self._server.ask(control.ADMIT)
+
+    def _point_out_other_backup(self) -> None:
+        """A missing slash makes rsync put the off-site copy into a subdirectory."""
+        backups = self._backup.backups
+        if self._options.source is None and not backups.is_bucket:
+            with suppress(OSError):     # the restore itself reports that
+                if other := backups.other_layout():
+                    self.show('warning: %s has another backup. To restore that one, add --from %s'
+                              % (other, shlex.quote(other)))
 
     def _check_source_unused(self) -> None:
         """Unlike a refresh, a restore takes over the bucket of the blobs."""
@@ -342,8 +353,8 @@ class ServerRestore(RestoreDialog):
         replacement, lines = self._plan(location, findings)
         last = self._last_commit(location)
         if findings.has_data and last != replacement.point.last_tid:
-            lines.append('the site would lose its commits that this point lacks. The last one is '
-                         + tid_text(last))
+            lines.append('the site would lose any of its commits that this point lacks. Its last'
+                         ' commit is ' + tid_text(last))
         if undoing:
             lines.append('the present data is backed up, so this can be undone')
         elif not replacement.keeps_files:

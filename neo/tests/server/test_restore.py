@@ -90,7 +90,7 @@ def test_damage_that_the_comparison_meets_leads_to_new_files(server: Server) -> 
     earlier = damaged_site(server)
     asked = question_in(restore(server, earlier, agrees=False, status=INTERRUPTED))
     assert 'the database is damaged. Its files would be set aside' in asked
-    assert 'would lose its commits' in asked and not kept(server)
+    assert 'would lose any of its commits' in asked and not kept(server)
     said = restore(server, earlier)
     assert server.names() == 'page' and len(kept(server)) == 1
     undo = advised(said.replace(' -f %s' % (server.directory / CONF), ''),

@@ -209,6 +209,7 @@ def test_a_backup_that_was_made_by_hand_is_no_empty_place(new_server, backup):
     first.stop()
     second = new_server('second', BACKUP=backup).start()
     status = second.wait_status('a backup that neoserver has not made')
+    assert 'add --from %s' % (backup / '1') in second.ctl('restore', '-n', status=None)
     second.ctl(*advised(status, 'restore it with `neoctl restore --in-place --from %s`'), '-y')
     second.edit('later')
     assert second.names() == 'later page'

@@ -151,7 +151,7 @@ def test_an_emptied_place_stays_empty_until_a_person_decides(new_server, backup,
 
     empty(backup)
     status = server.wait_status('has vanished')
-    accept = advised(status, 'its script, and run `neoctl resume --accept-data`')
+    accept = advised(status, 'erase that copy, and run `neoctl resume --accept-data`')
     assert 'erase the last copy' in server.ctl(*accept, status=1)
     server.ctl(*accept, '-y')
     server.wait_backup()
