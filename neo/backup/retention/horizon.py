@@ -113,6 +113,17 @@ def newly_packed(branch: Branch, done: int) -> Iterator[Summary]:
             if file.name.last == last > done and facts_of(file).whole_from > done)
 
 
+def packed_files(directory: Directory) -> list[Summary]:
+    """Return the files that may still lose something to the packs that the backup has seen."""
+    current = rolling_branch(directory)
+    if current is None:
+        return []
+    whole_from = facts_of(current.chain[-1][0]).whole_from
+    if whole_from <= consolidated(current):
+        return []
+    return [file for file, _ in current.chain if file.name.after < whole_from]
+
+
 def longest_wait(keep: float) -> float:
     return min(keep, LONGEST_WAIT)
 

@@ -16,6 +16,7 @@ from ...cluster.table.timelines import since
 from ...history.errors import Interrupted
 from ...protocol.limits import MiB
 from ...protocol.types import NO_POLICIES, StoredMetadata
+from ..retention.horizon import packed_files
 from ..source.downloads import Downloads, Vanished
 from ..source.holes import Holes
 from ..source.pauses import Pace, PaceBeside
@@ -347,9 +348,8 @@ class Copying:
             self._has_begun = True
         with self._directory.new_file(_format(state)) as writer:
             summary = self._writing(writer, tip, state, seconds, self._pace)()
-            # Only packs make the files of a full backup expire.
-            if summary and self.expires and tip.complete and state.whole_from:
-                check_reserve(self._directory, writer)
+            if summary and self.expires and tip.complete:
+                check_reserve(self._directory, writer, packed_files(self._directory))
             if self._add(writer, summary):
                 return True
         return bool(summary and state.incomplete and summary.name.last == state.last)

@@ -4,13 +4,14 @@ from collections.abc import Iterator
 from contextlib import closing
 from dataclasses import replace
 from pathlib import Path
+from random import Random
 
 import pytest
 
 from neo.backup.access import Access
 from neo.backup.jobs.backing_up import BackupRequest
 from neo.backup.source.connector import Connector
-from neo.backup.store.room import RESERVE_SHARE
+from neo.backup.store.room import SLACK
 from neo.cli.console import Stop
 from neo.server.own_requests import logging_console
 
@@ -18,7 +19,7 @@ from ..full_disk import SmallDisk
 from .filling import DISK, KEEP, SIZE, Editor, let_expire
 from .sites import Site
 
-RESERVE = RESERVE_SHARE * DISK
+RESERVE = 2 * SIZE + SLACK      # for the largest file of an Editor
 
 
 @pytest.fixture
@@ -107,8 +108,73 @@ def test_a_backup_in_which_nothing_can_expire_uses_the_whole_disk(
     editor = Editor(single)
     if is_packed:
         write_packed_history(single, editor, 2)
-    fill(single, editor, keep)
-    assert disk.free() < RESERVE
+    assert 'that the expiry needs' not in fill(single, editor, keep)
+
+
+def leave(disk: SmallDisk, free: int) -> None:
+    """Let another program take the rest of a disk whose tenth is no limit for the reserve."""
+    disk.resize(4 * DISK)
+    Path(disk.folder, 'dump').write_bytes(bytes(disk.free() - free))
+
+
+def write_and_pack(site: Site, records: list[int], blob: int = 0) -> None:
+    """Back up a file for each of these sizes, all with such a blob, and one that knows of a pack."""
+    random = Random(0)
+    for size in records:
+        site.commit({1: random.randbytes(size)}, {2: random.randbytes(blob)} if blob else None)
+        back_up(site)
+    site.storage.pack(time.time() + 1, None, gc=False)
+    site.commit({1: b'after the pack'})
+    back_up(site)
+
+
+@pytest.mark.parametrize('records, blob, free, is_refused', [
+    pytest.param([100] * 3, 0, SLACK // 2, False, id='a tiny backup'),
+    pytest.param([SIZE] * 3, 0, SIZE + 2 * SLACK, False, id='room for the largest file'),
+    pytest.param([SIZE] * 3, 0, SIZE, True, id='no room for it'),
+    pytest.param([SIZE, 100], 0, SIZE, False, id='less to gain than to hold back'),
+    pytest.param([SIZE, 100], 100, SIZE, False, id='even with its blobs'),
+    pytest.param([SIZE, 100], SIZE, SIZE, True, id='more to gain from blobs')])
+def test_only_a_reserve_that_can_pay_refuses_a_small_commit(
+        single: Site, disk: SmallDisk, records: list[int], blob: int, free: int,
+        is_refused: bool) -> None:
+    write_and_pack(single, records, blob)
+    leave(disk, free)
+    single.commit({1: b'small'})
+    if is_refused:
+        with pytest.raises(OSError, match='that the expiry needs'):
+            back_up(single)
+    else:
+        back_up(single)
+        assert single.restored() == single.contents()
+
+
+def test_what_came_after_the_pack_is_no_reason_for_a_reserve(single: Site, disk: SmallDisk) -> None:
+    write_and_pack(single, [100, 100])
+    editor = Editor(single)
+    for _ in range(3):
+        editor.edit()
+        back_up(single)
+    leave(disk, SIZE)
+    single.commit({1: b'small'})
+    back_up(single)
+    assert single.restored() == single.contents()
+
+
+def test_a_pack_before_the_first_backup_is_no_reason_for_a_reserve(single: Site,
+                                                                   disk: SmallDisk) -> None:
+    editor = Editor(single)
+    editor.edit()
+    single.storage.pack(time.time() + 1, None, gc=False)
+    assert 'that the expiry needs' not in fill(single, editor)
+
+
+def test_a_new_file_leaves_the_room_for_its_own_rewrite(single: Site, disk: SmallDisk) -> None:
+    write_and_pack(single, [SIZE // 2] * 4)
+    leave(disk, 2 * SIZE)
+    single.commit({1: Random(1).randbytes(SIZE)})
+    with pytest.raises(OSError, match='that the expiry needs'):
+        back_up(single)
 
 
 def test_making_room_for_others_saves_nothing_and_needs_little(single: Site,

@@ -64,7 +64,7 @@ def test_it_expires_and_catches_up_by_itself(new_server, tmp_path, restarts):
         with closing(site.storage):
             editor = Editor(site)
             horizon = write_packed_history(server, editor)
-            while disk.free() > DISK // 10 + 3 * SIZE:
+            while disk.free() > 6 * SIZE:
                 editor.edit()
                 server.wait_backup()
             for _ in range(4):
