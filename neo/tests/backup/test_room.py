@@ -118,7 +118,7 @@ def leave(disk: SmallDisk, free: int) -> None:
 
 
 def write_and_pack(site: Site, records: list[int], blob: int = 0) -> None:
-    """Back up a file for each of these sizes, all with such a blob, and one that knows of a pack."""
+    """Back up a file for each size, all with such a blob, and one that knows of a pack."""
     random = Random(0)
     for size in records:
         site.commit({1: random.randbytes(size)}, {2: random.randbytes(blob)} if blob else None)
