@@ -3,6 +3,7 @@ import time
 from collections.abc import Iterator
 from contextlib import closing
 from dataclasses import replace
+from math import inf
 from pathlib import Path
 from random import Random
 
@@ -10,13 +11,18 @@ import pytest
 
 from neo.backup.access import Access
 from neo.backup.jobs.backing_up import BackupRequest
+from neo.backup.medium.bucket import BucketMedium
 from neo.backup.source.connector import Connector
-from neo.backup.store.room import SLACK
+from neo.backup.store.directory import UNSWEPT, Directory
+from neo.backup.store.file_format import FORMAT
+from neo.backup.store.room import SLACK, check_reserve, free_space
 from neo.cli.console import Stop
 from neo.server.own_requests import logging_console
 
+from ..buckets import new_prefix
 from ..full_disk import SmallDisk
 from .filling import DISK, KEEP, SIZE, Editor, let_expire
+from .handmade import summary
 from .sites import Site
 
 RESERVE = 2 * SIZE + SLACK      # for the largest file of an Editor
@@ -117,14 +123,14 @@ def leave(disk: SmallDisk, free: int) -> None:
     Path(disk.folder, 'dump').write_bytes(bytes(disk.free() - free))
 
 
-def write_and_pack(site: Site, records: list[int], blob: int = 0) -> None:
+def write_and_pack(site: Site, records: list[int], blob: int = 0, last: int = 100) -> None:
     """Back up a file for each size, all with such a blob, and one that knows of a pack."""
     random = Random(0)
     for size in records:
         site.commit({1: random.randbytes(size)}, {2: random.randbytes(blob)} if blob else None)
         back_up(site)
     site.storage.pack(time.time() + 1, None, gc=False)
-    site.commit({1: b'after the pack'})
+    site.commit({1: random.randbytes(last)})
     back_up(site)
 
 
@@ -150,11 +156,7 @@ def test_only_a_reserve_that_can_pay_refuses_a_small_commit(
 
 
 def test_what_came_after_the_pack_is_no_reason_for_a_reserve(single: Site, disk: SmallDisk) -> None:
-    write_and_pack(single, [100, 100])
-    editor = Editor(single)
-    for _ in range(3):
-        editor.edit()
-        back_up(single)
+    write_and_pack(single, [SIZE // 2, 100], last=2 * SIZE)
     leave(disk, SIZE)
     single.commit({1: b'small'})
     back_up(single)
@@ -167,6 +169,22 @@ def test_a_pack_before_the_first_backup_is_no_reason_for_a_reserve(single: Site,
     editor.edit()
     single.storage.pack(time.time() + 1, None, gc=False)
     assert 'that the expiry needs' not in fill(single, editor)
+
+
+def test_an_old_full_backup_needs_no_reserve_to_expire(single: Site, disk: SmallDisk) -> None:
+    write_and_pack(single, [SIZE] * 3)
+    single.back_up_with(lambda: False, keep=KEEP, full=True)
+    leave(disk, SIZE)
+    single.commit({1: b'small'})
+    back_up(single)
+    assert single.restored() == single.contents()
+
+
+def test_a_bucket_always_has_room() -> None:
+    with closing(BucketMedium(new_prefix())) as medium:
+        with Directory(medium).writing() as folder, folder.new_file(FORMAT) as writer:
+            check_reserve(folder, writer, [summary(0, 1)])
+            assert free_space(folder) == inf
 
 
 def test_a_new_file_leaves_the_room_for_its_own_rewrite(single: Site, disk: SmallDisk) -> None:
@@ -207,4 +225,21 @@ def test_making_room_for_others_leaves_them_half_of_the_free_space(single: Site,
     assert single.files() == files
     disk.resize(used + 5 * SIZE)
     make_room(single)
+    assert single.files() != files
+
+
+def test_making_room_for_others_removes_before_it_rewrites(single: Site, disk: SmallDisk) -> None:
+    editor = Editor(single)
+    horizon = write_packed_history(single, editor, 1)
+    editor.edit()
+    back_up(single)
+    let_expire(str(single.folder), horizon)
+    files = single.files()
+    unused = single.folder / single.open().contents.path('0' * 64)
+    unused.parent.mkdir(exist_ok=True)
+    unused.write_bytes(bytes(5 * SIZE))
+    (single.folder / UNSWEPT).touch()   # as if a run was killed after it had removed a file
+    disk.resize(DISK - disk.free() + SIZE)
+    make_room(single)
+    assert not unused.exists()
     assert single.files() != files
