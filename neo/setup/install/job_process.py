@@ -1,7 +1,6 @@
 """Runs the machine's backup job, with the user and the settings of the nightly run."""
 import os
 import subprocess
-import sys
 from collections.abc import Sequence
 from contextlib import suppress
 from typing import Any
@@ -12,6 +11,7 @@ from ...local.control import CONF
 from ..bundles.config_files import BACKUP_JOB, ETC, NEO_CONF
 from ..bundles.settings import AWS
 from . import checks
+from .forked_program import ForkedProgram
 
 
 def as_job() -> dict[str, Any]:
@@ -26,14 +26,13 @@ def as_job() -> dict[str, Any]:
 class JobProcess:
     """A job that waits for an answer exits if this process does."""
 
-    def __init__(self, python: str, location: str, arguments: Sequence[str]) -> None:
-        self._start([python, '-u', '-m', BACKUP_JOB, location, '-f', NEO_CONF, *arguments],
-                    cwd='/', **as_job())
+    _process: subprocess.Popen[str] | ForkedProgram
 
-    def _start(self, command: list[str], **how: Any) -> None:
+    def __init__(self, python: str, location: str, arguments: Sequence[str]) -> None:
+        command = [python, '-u', '-m', BACKUP_JOB, location, '-f', NEO_CONF, *arguments]
         self._process = subprocess.Popen(
             command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
-            encoding='utf-8', errors='replace', **how)
+            encoding='utf-8', errors='replace', cwd='/', **as_job())
 
     def follow(self) -> str | None:
         """Print the job's output until it asks a question, or exits.  Return the question, or its
@@ -66,7 +65,6 @@ class ServerJobProcess(JobProcess):
     """The restore of the neoserver with this data directory, as the present user."""
 
     def __init__(self, directory: str, arguments: Sequence[str]) -> None:
-        # A script may have set the path itself, as those of buildout do.
-        environment = {**os.environ, 'PYTHONPATH': os.pathsep.join(sys.path), 'PYTHONUTF8': '1'}
-        self._start([sys.executable, '-P', '-u', '-m', BACKUP_JOB, directory, '-f',
-                     os.path.join(directory, CONF), '--in-place', *arguments], env=environment)
+        # A new Python would load neoctl's modules again, into the memory of the same container.
+        self._process = ForkedProgram(
+            BACKUP_JOB, [directory, '-f', os.path.join(directory, CONF), '--in-place', *arguments])
