@@ -1,6 +1,7 @@
 """Requests to an S3 store: the connection, retries, and the meaning of errors.
 
-boto3 is imported only here, and only when a bucket is used."""
+Of boto3, this needs only botocore, which is imported when a bucket is used.  The rest would take
+2 MB in each process."""
 import random
 import time
 from base64 import b64encode
@@ -11,6 +12,7 @@ from datetime import datetime
 from email.utils import parsedate_to_datetime
 from functools import cache
 from hashlib import md5
+from importlib.util import find_spec
 from traceback import walk_tb
 from typing import Any, TypeVar
 from urllib.parse import urlsplit
@@ -80,11 +82,10 @@ class S3:
 
     def __init__(self, endpoint: str, timeout: float, counters: Counter[str],
                  profile: str = '') -> None:
-        try:
-            import boto3
-        except ImportError:
-            raise BucketRefused('buckets need boto3: install neo-zodb[s3]') from None
-        self._new_session, self._profile = boto3.Session, profile
+        if find_spec('boto3') is None:
+            raise BucketRefused('buckets need boto3: install neo-zodb[s3]')
+        from botocore.session import Session
+        self._new_session, self._profile = Session, profile
         self._endpoint, self.timeout, self._counters = endpoint, timeout, counters
         self._clients: dict[float, Any] = {}    # by their timeout; `setdefault` needs no lock
         self._credentials = WeakKeyDictionary[Any, Any]()       # of each client
@@ -105,10 +106,9 @@ class S3:
 
     def _session(self) -> tuple[Any, str]:
         """Return a new session, and its endpoint if that is not the default."""
-        from botocore.session import Session
         if not self._profile:
             return self._new_session(), self._endpoint
-        configuration = Session()
+        configuration = self._new_session()
         settings = configuration.full_config['profiles'].get(self._profile)
         path = configuration.get_config_variable('config_file')
         if not settings:
@@ -116,7 +116,9 @@ class S3:
                                   ' [profile %s]' % (path, self._profile))
             return self._new_session(), self._endpoint
         self._profile_note = '. It uses the AWS profile %s' % self._profile
-        session = self._new_session(profile_name=self._profile, region_name=settings.get('region'))
+        session = self._new_session(profile=self._profile)
+        if 'region' in settings:
+            session.set_config_variable('region', settings['region'])
         return session, self._endpoint or settings.get('endpoint_url', '')
 
     def _connect(self, timeout: float) -> Any:
@@ -125,11 +127,11 @@ class S3:
         from .shortcut import Shortcut
         try:
             session, endpoint = self._session()
-            loader = _shared_loader(session._session.get_config_variable('data_path'))
-            session._session.register_component('data_loader', loader)
-            parsers = session._session.get_component('response_parser_factory')
+            loader = _shared_loader(session.get_config_variable('data_path'))
+            session.register_component('data_loader', loader)
+            parsers = session.get_component('response_parser_factory')
             parsers.set_parser_defaults(timestamp_parser=_parse_time)
-            client = session.client(
+            client = session.create_client(
                 's3', endpoint_url=endpoint or None, config=Config(
                     connect_timeout=timeout, read_timeout=timeout, tcp_keepalive=True,
                     retries={'total_max_attempts': 1}, max_pool_connections=CONNECTIONS,
