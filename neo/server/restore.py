@@ -35,6 +35,7 @@ from ..restoring.recovery import NO_CLUSTER
 from ..restoring.resolve import Offer
 from .admission import REFRESH, with_file
 from .backup_place import FAILURES, BackupPlace
+from .memory import release_free_memory
 from .new_files import DAMAGED, Findings
 from .own_cluster import OwnCluster
 from .pause import Pause
@@ -288,6 +289,7 @@ class ServerRestore(RestoreDialog):
             raise KeepsExiting('the storage has exited, because ' + DAMAGED)
 
     def _claim(self) -> None:
+        release_free_memory()           # of the copy: the backup starts before this process exits
         # Before the question, it only completes an earlier restore, and this one may still fail.
         self._is_restored |= self._has_consent
         if self._has_lost_backup and not self._has_consent:

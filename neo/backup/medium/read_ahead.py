@@ -13,6 +13,7 @@ from ...protocol.limits import MiB
 Key = TypeVar('Key', bound=Hashable)
 FILES, BYTES = 16, 16 * MiB     # that are read ahead at most
 SPARE = 2 * MiB                 # bytes of other files that are kept, such as those just read
+LEAD = 6 * MiB                  # bytes before the end of a larger file at which the next ones start
 LINGER = .5                     # seconds that an idle thread waits for another file
 Pieces = Future[list[bytes]]
 
@@ -88,11 +89,26 @@ class ReadAhead(Generic[Key]):
             self._tasks.clear()
 
     def read(self, key: Key, size: int) -> Generator[bytes, None, None]:
+        if self._orders and size > BYTES:
+            yield from self._read_large(key, size)
+            return
         pieces = None
         with suppress(self._damage):    # the reader gets all that precedes it
             if self._orders and (task := self._advance(key, size)):
                 pieces = task.result()
         yield from self._read(key, size) if pieces is None else pieces
+
+    def _read_large(self, key: Key, size: int) -> Generator[bytes, None, None]:
+        """Its download has buffers of its own, beside which other files would only wait."""
+        with self._lock:
+            self._shrink(SPARE)
+        left = size
+        for piece in self._read(key, size):
+            if left > LEAD >= left - len(piece):
+                with suppress(self._damage):
+                    self._advance(key, size)
+            left -= len(piece)
+            yield piece
 
     def _advance(self, key: Key, size: int) -> Pieces | None:
         with self._lock:
@@ -109,10 +125,13 @@ class ReadAhead(Generic[Key]):
                     break
             if task:
                 self._tasks[key, size] = task           # it may be verified first, and then read
-            most = min(needed + SPARE, 2 * BYTES)
-            while len(self._tasks) > 4 * FILES or sum(size for _, size in self._tasks) > most:
-                del self._tasks[next(iter(self._tasks))]
+            self._shrink(min(needed + SPARE, 2 * BYTES))
             return task
+
+    def _shrink(self, most: int) -> None:
+        """Drop the oldest files, until the others have at most so many bytes."""
+        while len(self._tasks) > 4 * FILES or sum(size for _, size in self._tasks) > most:
+            del self._tasks[next(iter(self._tasks))]
 
     def _start(self, files: list[tuple[Key, int]]) -> int:
         """Return the bytes of those that there is room for."""

@@ -32,7 +32,7 @@ from .source import BackupSource
 
 SEGMENT = 16 * MiB              # bytes that are verified together, and then never again
 SCALE = 4                       # portions in a batch: see limits.IMPORT_FACTOR
-AHEAD = 4                       # portions that are read before they are needed
+AHEAD = 2                       # portions that are read while two batches keep the storages busy
 
 
 class Checkpoint(NamedTuple):
