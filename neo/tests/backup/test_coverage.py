@@ -25,6 +25,8 @@ def state_of(site: Site) -> State:
 def test_a_clone_has_all_until_production_is_backed_up_further(single: Site, clone: Site) -> None:
     single.commit({0: b'later'})
     assert coverage(single) is coverage(clone) is Coverage.ALL
+    # It has every transaction, but no record leads to its timeline, so the backup would fork.
+    assert coverage(clone, history=b'unrecorded') is Coverage.UNSETTLED
     single.back_up()
     assert coverage(clone) is Coverage.LACKING
     clone.commit({0: b'its own'})

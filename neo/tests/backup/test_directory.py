@@ -108,6 +108,37 @@ def test_only_a_merged_file_covers_others(folder: Directory) -> None:
     assert not folder.covered
 
 
+def test_a_watcher_hears_of_a_backup_once_it_is_complete(folder: Directory) -> None:
+    heard: list[bool] = []
+    folder.watch = heard.append
+    add(folder, summary(0, 1, complete=False))
+    folder.refresh()
+    assert not heard
+    add(folder, summary(1, 2))
+    assert heard == [True]
+    folder.refresh()
+    assert heard == [True, True]
+
+
+def test_a_watcher_can_keep_new_files_out_of_a_directory_that_was_emptied(
+        folder: Directory) -> None:
+    def watch(has_backup: bool) -> None:
+        if not has_backup:
+            raise BackupError('the files have vanished')
+
+    first = add(folder, summary(0, 1))
+    folder.watch = watch
+    path_of(folder, add(folder, summary(1, 2))).unlink()
+    third = add(folder, summary(2, 3))          # one missing file is only damage
+    for name in first, third:
+        path_of(folder, name).unlink()
+    with pytest.raises(BackupError, match='vanished'):
+        add(folder, summary(3, 4))
+    assert not on_disk(folder)
+    with pytest.raises(BackupError, match='vanished'):
+        folder.refresh()
+
+
 def test_a_file_that_cannot_be_read_back_is_not_added(folder: Directory) -> None:
     with folder.new_file() as writer, pytest.raises(Damaged, match='cannot be read back'):
         writer._file.write(b'a disk that inserts bytes')

@@ -29,6 +29,7 @@ def successor(talk):
 def test_one_member_has_the_turn_until_it_is_silent_or_a_command_needs_it():
     talk, _ = running()
     admin = talk.admin()
+    assert not talk.node.serving.backup_turns.is_wanted('site')
     assert ask(admin, 'one', NONE).holder == ''
     assert ask(admin, 'one', ASK).holder == 'one'
     assert ask(admin, 'two', ASK, key='another site').holder == 'two'

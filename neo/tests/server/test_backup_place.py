@@ -1,6 +1,7 @@
 """Whether a cluster takes a backup over, in real directories."""
 import fcntl
 import os
+import select
 import signal
 import termios
 from contextlib import ExitStack, closing
@@ -8,26 +9,39 @@ from contextlib import ExitStack, closing
 import pytest
 
 from ...backup.store.directory import Directory
+from ...cluster.table.blob_settings import url_of
+from ...cluster.writer_claims import ALIVE
 from ...local.forked import fork
 from ...protocol.limits import MiB
 from ...restoring.places.interface import WRITER
 from ...server.acceptance import accept
 from ...server.backup_job import BackupJob
 from ...server.backup_place import BackupPlace, InUse
+from ...server.lookout import Lookout
+from ...server.own_cluster import OwnCluster
+from ...server.right_to_write import BEAT, SILENCE
 from ...server.settings import Backup
 from ...server.shared_disk import reserve_of
 from ...server.volume import Volume
-from ..backup.handmade import add, summary
+from ..backup.handmade import add, begun, summary
+from ..buckets import new_prefix
 from ..daemons import wait_for
 from ..full_disk import SmallDisk
 from ..rights import as_everybody
 from .servers import files_of, make_silent
+
+FUTURE = 1 << 62                # a tid that no cluster has reached
 
 
 @pytest.fixture
 def places(two_volumes, backup):
     """The backup, as each of two clusters sees it."""
     return [BackupPlace(str(backup), None, directory) for directory in two_volumes]
+
+
+def log(level, text):
+    """A forked job has closed the file to which pytest redirects `print`."""
+    os.write(2, text.encode() + b'\n')
 
 
 @pytest.fixture
@@ -37,7 +51,7 @@ def start_job():
         def start(directory, place):
             def main(channel):
                 backup = Backup(str(place), '30d', None)
-                return BackupJob(backup, Volume(str(directory)), channel, print).run()
+                return BackupJob(backup, Volume(str(directory)), channel, log).run()
             pid, channel = fork('neobackup', main)
             stack.enter_context(channel.socket)
             stack.callback(os.waitpid, pid, 0)
@@ -60,6 +74,34 @@ def wait_report(channel, field):
 
 def has_read_all(channel):
     return not any(fcntl.ioctl(channel.socket, termios.TIOCOUTQ, bytes(4)))
+
+
+def wait_first_beat(site):
+    wait_for(lambda: (record := site.writer.read()) and not record.has_stopped, 'the first beat')
+
+
+def reports_until_verdict(channel):
+    reports = {}
+
+    def has_verdict():
+        reports.update(channel.received())
+        return 'verdict' in reports
+    wait_for(has_verdict, 'the verdict')
+    return reports
+
+
+def has_exited(channel):
+    channel.received()
+    poll = select.poll()
+    poll.register(channel.socket, select.POLLHUP)
+    return bool(poll.poll(0))
+
+
+def add_commit(backup, directory, tid):
+    """Put a transaction into the backup, with the id of this volume's cluster."""
+    with Directory(str(backup)).writing() as folder:
+        return add(folder, summary(0, tid, first=tid, transactions=1,
+                                   cluster_id=OwnCluster(directory).id()), [begun(tid)])
 
 
 def test_a_writer_that_returns_while_a_person_decides_keeps_its_backup(places, backup):
@@ -95,6 +137,95 @@ def test_after_a_failed_acceptance_a_cluster_counts_as_having_served(places, two
     assert not accept(without_key, two_volumes[0]).is_backed_up
     assert (has_right(old), has_right(new)) == (False, True)
     assert old.writer.claims.of(record.site)[2:] == ('', '', 'alive')
+
+
+def test_the_last_writer_does_not_continue_a_backup_that_is_ahead_of_it(places, two_volumes,
+                                                                        backup):
+    beat(places[0])
+    name = add_commit(backup, two_volumes[0], FUTURE)
+    assert accept(Backup(str(backup), '30d', None), two_volumes[0]).is_backed_up
+    kept, = backup.rglob(str(name))
+    assert kept.parent.match('earlier-*')
+
+
+def test_a_copy_gives_the_right_up_again_if_it_cannot_begin_a_generation(places, two_volumes,
+                                                                         backup):
+    production, copy = places
+    beat(production)
+    make_silent(backup)
+    add_commit(backup, two_volumes[1], 1)
+    with Directory(str(backup)).writing():
+        assert not accept(Backup(str(backup), '30d', None), two_volumes[1]).is_backed_up
+    assert (has_right(production), has_right(copy)) == (False, False)
+
+
+def test_a_record_that_changes_while_the_data_is_compared_is_watched_anew(places, two_volumes,
+                                                                          backup):
+    production, copy = places
+
+    class Overtaken(OwnCluster):
+        def client(self, description):
+            beat(production)
+            return super().client(description)
+
+    beat(production)
+    make_silent(backup)
+    add_commit(backup, two_volumes[1], FUTURE)
+    cluster = Overtaken(two_volumes[1])
+    facts = Lookout(copy, Volume(two_volumes[1]), cluster).look(cluster.description())
+    assert facts.record == production.writer.read()
+    assert facts.has_changed and facts.watched == 0 and facts.age < SILENCE
+
+
+@pytest.mark.release
+def test_only_a_directory_has_the_clock_of_this_machine(places, two_volumes):
+    def has_own_clock(site):
+        lookout = Lookout(site, Volume(two_volumes[0]), cluster)
+        return lookout.look(cluster.description()).has_own_clock
+
+    cluster = OwnCluster(two_volumes[0])
+    prefix = new_prefix()
+    with closing(BackupPlace(url_of(prefix), None, two_volumes[0], prefix.endpoint)) as bucket:
+        assert has_own_clock(places[0]) and not has_own_clock(bucket)
+
+
+@pytest.mark.parametrize('writer, tid, is_early', [(0, 1, True), (0, FUTURE, False), (1, 1, False)])
+def test_only_the_last_writer_with_the_last_commit_is_admitted_before_the_verdict(
+        places, two_volumes, backup, start_job, writer, tid, is_early):
+    beat(places[writer])
+    add_commit(backup, two_volumes[0], tid)
+    assert ('is_up_to_date' in reports_until_verdict(start_job(two_volumes[0], backup))) is is_early
+
+
+def test_a_former_writer_records_that_it_has_seen_another_at_work(places, two_volumes, backup,
+                                                                  start_job):
+    copy, production = places
+    record = beat(copy)
+    production.claim(production.writer.read())
+    reports_until_verdict(start_job(two_volumes[0], backup))
+    wait_for(lambda: copy.writer.claims.of(record.site).rival, 'the first sight is recorded')
+    beat(production)
+    reports_until_verdict(start_job(two_volumes[0], backup))
+    wait_for(lambda: copy.writer.claims.of(record.site).rival == ALIVE, 'the verdict is recorded')
+
+
+def test_the_right_to_write_ends_an_unchecked_start(places, two_volumes, backup, start_job):
+    """Otherwise, each later snapshot of this volume would count as having served."""
+    volume = Volume(two_volumes[0])
+    volume.note_unchecked()
+    start_job(two_volumes[0], backup)
+    wait_first_beat(places[0])
+    assert volume.unchecked_since() is None
+
+
+@pytest.mark.release
+def test_the_job_ends_once_another_cluster_has_taken_over(places, two_volumes, backup, start_job):
+    job = start_job(two_volumes[0], backup)
+    other = places[1]
+    wait_first_beat(other)
+    other.claim(other.writer.read())
+    wait_for(lambda: has_exited(job), 'the job has exited', 3 * BEAT)
+    assert has_right(other)
 
 
 def test_a_writer_without_a_first_file_keeps_its_place(places, two_volumes, backup, start_job):

@@ -156,6 +156,12 @@ def test_a_takeover_counts_only_once_the_backup_has_it(before, expected):
     assert record.beat > noted.beat
 
 
+def test_a_snapshot_whose_takeover_has_failed_does_not_pass_for_the_last_writer():
+    noted, _ = next_beat(RECORD, claim(4), FRESH, is_takeover=True)
+    assert noted.token == OUTDATED
+    assert decide(Facts(None, noted, Data.ALL, watched=SILENCE)).verdict is Verdict.FOREIGN
+
+
 def test_a_verdict_outranks_what_other_members_have_saved():
     ranked = [claim(3), claim(4), FIRST_SIGHT, verdict(SERVED, RECORD.token),
               verdict(OUTDATED, ALIVE), verdict(SERVED, ALIVE), claim(5)]

@@ -174,6 +174,22 @@ def test_a_restore_begins_a_backup_in_an_emptied_place_only_with_consent(new_ser
 
 
 @pytest.mark.release
+def test_an_earlier_restore_is_no_consent_to_begin_in_an_emptied_place(new_server, backup):
+    stopped_site(new_server, backup)
+    make_silent(backup)
+    mirror = shutil.copytree(backup, backup.with_name('mirror'))
+    server = new_server('new', BACKUP=backup).start()
+    server.ctl('restore', '-y')
+    server.edit('bad')
+    server.wait_backup()
+    server.stop()
+    empty(backup)
+    server.start().wait_status('has vanished')
+    assert 'erase the last copy' in server.ctl('restore', '--from', mirror, status=1)
+    assert not list(backup.glob('writer/*'))
+
+
+@pytest.mark.release
 @pytest.mark.parametrize('is_outdated', [False, True])
 def test_a_volume_that_has_served_before_its_backup_was_mounted_stays_open(new_server, backup,
                                                                            is_outdated):

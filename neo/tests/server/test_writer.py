@@ -6,13 +6,20 @@ from contextlib import closing
 
 import pytest
 
+from ...backup.medium.bucket import BucketMedium
 from ...backup.medium.local import LocalMedium
 from ...backup.store.errors import BackupError
+from ...commands.base.connection import connection_by_file
+from ...local.control import CONF
 from ...protocol.limits import MAX_WRITER_CLAIMS, MiB
-from ...protocol.types import WriterClaim
+from ...protocol.packets import ClaimBackup
+from ...protocol.types import TurnRequest, WriterClaim
 from ...server.backup_place import check_may_write
-from ...server.claims import FILE, SavedClaims
+from ...server.claims import FILE, Claims, SavedClaims
+from ...server.heartbeat import Heartbeat
 from ...server.writer import VERSIONS, Superseded, Writer
+from ..buckets import new_prefix
+from ..daemons import wait_for
 from ..full_disk import SmallDisk
 from ..rights import as_everybody
 from .servers import make_silent
@@ -31,6 +38,11 @@ def begin(writer):
     return writer.beat(writer.take_over(writer.read()))
 
 
+def ask_as_other_member(directory, record, request):
+    admin = connection_by_file(os.path.join(directory, CONF))
+    admin.ask(ClaimBackup('other member', record.site, request, (), None))
+
+
 def test_a_takeover_ends_the_right_of_the_earlier_writer_unless_that_is_alive(writers):
     old, new = writers
     record = begin(old)
@@ -45,6 +57,76 @@ def test_a_takeover_ends_the_right_of_the_earlier_writer_unless_that_is_alive(wr
         with pytest.raises(Superseded):
             step(record)
     assert (has_right(old), has_right(new)) == (False, True)
+
+
+@pytest.mark.release
+@pytest.mark.parametrize('beat', [VERSIONS - 2, VERSIONS - 1])
+def test_a_takeover_under_the_next_name_is_noticed_in_a_bucket(two_volumes, beat):
+    with closing(BucketMedium(new_prefix())) as medium:
+        old, new = [Writer(medium, directory) for directory in two_volumes]
+        record = begin(old)
+        while record.beat < beat:
+            record = old.beat(record)
+        first, = medium.files('writer')
+        content = medium.get(first.name)
+        begin(new)
+        medium.put(first.name, content)         # as if the credentials could not delete
+        with pytest.raises(Superseded):
+            old.beat(record)
+        assert has_right(new)
+
+
+def test_a_member_that_has_lost_its_turn_leaves_the_record_alone(writers, two_volumes):
+    writer = writers[0]
+    record = begin(writer)
+    before = writer.read()
+    ask_as_other_member(two_volumes[0], record, TurnRequest.INSIST)
+    with pytest.raises(Superseded):
+        writer.beat(record)
+    assert writer.read() == before
+
+
+def test_a_touch_does_not_bring_an_earlier_token_back(writers):
+    writer = writers[0]
+    earlier = begin(writer)
+    later = writer.beat(earlier)
+    with pytest.raises(Superseded):
+        writer.touch(earlier)
+    assert writer.read().token == later.token
+
+
+@pytest.mark.release
+def test_a_member_without_its_cluster_is_silent_once_another_wants_the_turn(new_server, backup):
+    server = new_server('volume').start()
+    server.edit('page')
+    directory = str(server.directory)
+    alone, awaited = [Writer(LocalMedium(str(backup)), directory) for _ in range(2)]
+    record = begin(alone)
+    ask_as_other_member(directory, record, TurnRequest.ASK)
+    record = awaited.beat(record)
+    server.stop()
+    (server.directory / 'storage.sqlite').write_bytes(b'damaged!' * 4096)
+    server.start()
+    admin = connection_by_file(os.path.join(directory, CONF))
+    server.wait_log('exits again and again')
+    wait_for(lambda: admin.describe().primary, 'a primary')
+
+    make_silent(backup)
+    before = alone.read()
+    Heartbeat(awaited, record)._beat()
+    assert alone.read() == before
+    Heartbeat(alone, record)._beat()
+    assert alone.read().written > before.written
+
+
+def test_the_cluster_learns_a_claim_that_only_a_volume_has(two_volumes):
+    """NEO 2.8 has left it there."""
+    claim = WriterClaim('site of 2.8', 7, 'token', 'next', '')
+    claims = Claims(two_volumes[0])
+    claims.saved.add(claim)
+    claims.ask(claim.site, TurnRequest.NONE)
+    claims.saved.remove(claim.site)
+    assert claims.of(claim.site) == claim
 
 
 def test_the_cluster_keeps_the_right_if_the_volume_forgets_it(writers, two_volumes, backup):
