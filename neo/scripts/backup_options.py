@@ -287,7 +287,7 @@ def parse(arguments: list[str] | None,
         options.interval = BUCKET_INTERVAL if options.bucket and options.follow else 0
     elif not options.follow:
         reader.error('--interval is an option of --follow')
-    if job in ('--object', '--standby', '--refresh') and not options.restore:
+    if 'restore' in TAKES[job] and not options.restore:
         reader.error('%s is an option of --restore' % job)
     if job == '--object' and options.at is None:
         reader.error('--object needs a point in time: specify --at')

@@ -2,6 +2,7 @@
 import errno
 import fcntl
 import os
+import re
 import shlex
 import shutil
 import time
@@ -32,6 +33,12 @@ DAMAGED = DATABASE + '.damaged'         # an empty file, which moves with the da
 LAST_CHECK = 'last-backup-check'        # an empty file, for its time
 UNCHECKED = 'admitted-unchecked'        # another: since then it has served without its backup
 RESTORE_TOKEN = 'restore-token'         # that of the backup's writer when the last restore began
+# What the nodes write.  An operator's copy, such as storage.sqlite.bak, is none of these.
+OF_NODES = re.compile(r'''
+    storage\.sqlite (-reserve | -large | \.damaged | \.(rescued|overwritten)-.*)
+  | storage\.sqlite (-rewrite | \.[0-9a-f]{16}\.new)? (-wal | -shm | -journal)?
+  | master\.state (\.lock | \.new | \.former)?
+''', re.VERBOSE)
 OF_FILE_SYSTEMS = 'lost+found', '.snapshot', '.zfs'
 ROOM_TO_START = 16 * MiB
 BLOCK = 512                     # bytes, the unit of `st_blocks`
@@ -73,6 +80,7 @@ def how_to_return(aside: Path) -> str:
 
 
 def _is_of_node(name: str) -> bool:
+    """Unlike OF_NODES, this includes the copies of their files."""
     return name.lstrip('.').startswith((DATABASE, STATE))
 
 
@@ -320,7 +328,7 @@ class Volume:
         return _size_on_disk(self.path / RESERVE)
 
     def _files_of_nodes(self) -> list[Path]:
-        return [path for path in self.path.iterdir() if _is_of_node(path.name)]
+        return [path for path in self.path.iterdir() if OF_NODES.fullmatch(path.name)]
 
 
 def _size_on_disk(path: Path) -> int:

@@ -1,4 +1,5 @@
 """The first step of a restore if the lost site's backup was fetched only after the deploy."""
+import shlex
 from collections.abc import Callable
 from contextlib import AbstractContextManager, nullcontext, suppress
 
@@ -10,7 +11,9 @@ from .site_backup import alone
 
 PREVIEW = ('%s has the backup of a lost cluster, up to %s, and %s of a new one. The restore would'
            ' first move the latter into a subdirectory. It asks before it changes the cluster')
-MOVED = '%s had the backups of two clusters: that of the new one is now in %s'
+# Nothing shows which files were fetched: a spare machine may be older than the site.
+MOVED = ('%s had the backups of two clusters: that of the one that began later is now in %s. If'
+         ' that is the copy that you have fetched, run `neoctl restore --in-place --from %s`')
 
 
 def separate_clusters(place: SitePlace, say: Callable[[str], None], is_preview: bool,
@@ -28,5 +31,5 @@ def separate_clusters(place: SitePlace, say: Callable[[str], None], is_preview: 
     if mixture or place.is_separating():
         with pause(), alone(place.location, place.access):
             for replaced in place.separate():
-                say(MOVED % (place.location, replaced))
+                say(MOVED % (place.location, replaced, shlex.quote(replaced)))
     return True

@@ -336,6 +336,7 @@ def test_extents_do_not_pile_up_and_are_optional(site: Site) -> None:
 @pytest.mark.parametrize('typed, said', [
     ('F', 'specify -m and -c'), ('--list F --keep 9d', '--keep is not an option of --list'),
     ('F -m h:1 -c c --at 0x1', '--at is not an option of a backup'),
+    ('F --to-filestorage Data.fs', '--to-filestorage is an option of --restore'),
     ('F -m h:1 -c c -n', 'give --keep'), ('F -m h:1 -c c -n --keep 9d', 'there is no backup in'),
     ('--restore F -m h:1 -c c -n', '--dry-run is not an option of --restore'),
     ('--restore F -m h:1 -c c --object 0x0', 'specify --at'), ('F --keep 90', 'not a period'),

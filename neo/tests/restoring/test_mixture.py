@@ -1,9 +1,10 @@
 """What moves in a site's directory: only its own files, and a new cluster's apart from those of a
 lost one that were fetched later."""
 import os
+import shutil
 import sys
 from collections.abc import Callable
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack, closing, suppress
 from itertools import count
 from pathlib import Path
 from typing import Any
@@ -12,17 +13,20 @@ import pytest
 
 from ...backup.access import Access
 from ...backup.own_files import is_own
-from ...backup.store.contents import PIECE
+from ...backup.store.contents import BLOBS, PIECE
 from ...backup.store.decisions import Decision
 from ...backup.store.directory import SETTINGS, Directory
 from ...backup.store.overlap import SQLITE, refuse_any_blobs
+from ...protocol.limits import MiB
 from ...protocol.types import RestoreEnd
+from ...restoring.in_place.fetched_backup import separate_clusters
 from ...restoring.places import mixture
 from ...restoring.places.directory import SiteDirectory
 from ..advice import advised
 from ..backup.handmade import add, fetch, summary
 from ..backup.installation import Installation, job_options, question_in
 from ..backup.sites import fails, succeeds
+from ..full_disk import SmallDisk
 from ..server.servers import files_of
 
 LOST = {'cluster_id': b'lost', 'history': b'of lost'}
@@ -104,6 +108,19 @@ def test_the_records_of_the_lost_cluster_stay(tmp_path: Path) -> None:
     assert own_files(place) == own_files(vault)
 
 
+def test_the_records_of_any_time_of_the_new_cluster_move(tmp_path: Path) -> None:
+    """One is at its first transaction, and the other of only its second timeline."""
+    place, vault = tmp_path / 'place', tmp_path / 'vault'
+    back_up(vault, 1, 10, **LOST)
+    back_up(place, 100, 100, **NEW)
+    with Directory(str(place)).writing() as folder:
+        add(folder, summary(100, 110, cluster_id=b'new!', history=b'second'), [])
+        folder.timelines.add((), [RestoreEnd(b'second', 100, 100, bytes(16))])
+    fetch(vault, place)
+    place_at(place).separate()
+    assert own_files(place) == own_files(vault)
+
+
 def test_a_name_of_both_clusters_costs_no_transaction(tmp_path: Path) -> None:
     place, vault = tmp_path / 'place', tmp_path / 'vault'
     for path, fields in (vault, LOST), (place, NEW):
@@ -172,6 +189,24 @@ def test_the_separation_resumes_after_any_step(tmp_path: Path) -> None:
     assert number > len(new)
 
 
+def test_a_restore_finishes_a_separation_whose_files_have_all_moved(tmp_path: Path) -> None:
+    place, _, new = mix(tmp_path)
+    place_at(place).separate()
+    (place / REPLACED).rename(place / REPLACED.replace('replaced', 'separating'))
+    said: list[str] = []
+    assert separate_clusters(place_at(place), said.append, is_preview=False)
+    assert own_files(place / REPLACED) == new and REPLACED in said[0]
+
+
+@pytest.mark.parametrize('is_preview', [False, True])
+def test_a_restore_leaves_any_other_place_alone(tmp_path: Path, is_preview: bool) -> None:
+    back_up(tmp_path, 1, 10, **LOST)
+    assert place_at(tmp_path / 'missing').mixture() is None
+    for place in tmp_path, tmp_path / 'missing':
+        assert separate_clusters(place_at(place), pytest.fail, is_preview,
+                                 pause=lambda: pytest.fail('the backup was paused'))
+
+
 @pytest.mark.parametrize('ends', [(0, 110), (120, 130)])
 def test_a_damaged_file_goes_with_its_neighbors(tmp_path: Path, ends: tuple[int, int]) -> None:
     place, vault = tmp_path / 'place', tmp_path / 'vault'
@@ -192,9 +227,16 @@ def test_the_first_file_of_the_lost_cluster_may_be_damaged(tmp_path: Path) -> No
 
 def test_a_blob_is_copied_where_it_cannot_be_linked(tmp_path: Path) -> None:
     data = os.urandom(PIECE + 1)
-    (tmp_path / 'blob').write_bytes(data)
-    mixture._copy(Directory(str(tmp_path)), 'blob', 'below/copy')
+    with closing(SmallDisk(tmp_path / 'other disk', PIECE + MiB)):
+        (tmp_path / 'other disk/blob').write_bytes(data)
+        mixture._link(Directory(str(tmp_path)), 'other disk/blob', tmp_path / 'below/copy')
     assert (tmp_path / 'below/copy').read_bytes() == data
+
+
+def test_a_failed_copy_leaves_no_file(tmp_path: Path) -> None:
+    with pytest.raises(FileNotFoundError):
+        mixture._copy(Directory(str(tmp_path)), 'missing', 'copy')
+    assert not os.listdir(tmp_path)
 
 
 # -- an installation ------------------------------------------------------------------------------
@@ -233,8 +275,29 @@ def test_a_backup_that_was_fetched_after_the_deploy_is_restored(tmp_path: Path,
             'lock', replaced.name, earlier.name}
 
 
+def test_a_fetched_backup_may_have_begun_after_that_of_the_cluster(tmp_path: Path) -> None:
+    """A spare machine is older than the site that it replaces."""
+    (tmp_path / 'lost').mkdir()
+    with ExitStack() as stack, ExitStack() as lost_stack:
+        site = Installation(tmp_path, stack)
+        site.commit(b'a trial')
+        site.back_up()
+        site.stop_applications()
+        lost = Installation(tmp_path / 'lost', lost_stack)
+        lost.commit(b'production')
+        production = lost.contents()
+        lost.back_up()
+        fetch(lost.folder, site.folder)
+
+        advice = advised(site.restore_in_place(),
+                         'have fetched, run `neoctl restore --in-place --from %s`')
+        site.restore_in_place(*job_options(advice))
+        assert site.contents() == production
+
+
 @pytest.mark.release
-def test_both_clusters_keep_their_blobs(tmp_path: Path) -> None:
+@pytest.mark.parametrize('lacks_blobs', [False, True])
+def test_both_clusters_keep_their_blobs(tmp_path: Path, lacks_blobs: bool) -> None:
     with ExitStack() as stack:
         site = Installation(tmp_path, stack)
         site.commit(b'both')
@@ -244,7 +307,12 @@ def test_both_clusters_keep_their_blobs(tmp_path: Path) -> None:
         site.commit(b'both')
         site.commit(b'a new site')
         site.back_up()
+    if lacks_blobs:
+        shutil.rmtree(site.folder / BLOBS)
     fetch(vault, site.folder)
     replaced, = place_at(site.folder).separate()
-    for backup in replaced, site.folder:
-        assert 'nothing is damaged' in succeeds('--check', backup)
+    assert 'nothing is damaged' in succeeds('--check', site.folder)
+    if not lacks_blobs:
+        assert 'nothing is damaged' in succeeds('--check', replaced)
+    links = [path for path in Path(replaced, BLOBS).rglob('*') if path.is_file()]
+    assert links and all(path.stat().st_nlink == 2 for path in links)

@@ -55,6 +55,21 @@ def test_only_the_files_of_the_nodes_are_set_aside(volume: Volume) -> None:
     assert 'its backup again' in volume.why_emptied(has_backup=False)
 
 
+@pytest.mark.parametrize('keeps', [True, False])
+def test_the_copies_that_an_operator_has_made_stay(volume: Volume, keeps: bool) -> None:
+    own = [DATABASE + suffix for suffix in (
+        '-wal', '-shm', '-journal', '-rewrite', '-rewrite-journal', '.0123456789abcdef.new',
+        '.rescued-20270101-120000', '.overwritten-20270101-120000-wal')]
+    own += [STATE + suffix for suffix in ('.lock', '.new', '.former')]
+    write(volume.path, dict.fromkeys(own, ''))
+    copies = {DATABASE + '.bak': 'x' * MiB, DATABASE + '.new': '', DATABASE + '-wal.orig': '',
+              LARGE + '.old/1': '', STATE + '.1': ''}
+    write(volume.path, copies)
+    assert volume.size_of_files() < MiB
+    volume.set_aside(keeps)
+    assert files_of_nodes(volume.path) == copies
+
+
 def test_a_start_moves_nothing_by_itself(volume: Volume) -> None:
     volume.finish_moves()
     assert files_of_nodes(volume.path) == SITE and not volume.kept_directories()
@@ -141,7 +156,7 @@ def test_the_note_of_damage_stays_with_its_database(volume: Volume) -> None:
 
 def test_the_size_counts_only_what_a_deletion_frees(volume: Volume, tmp_path: Path) -> None:
     write(tmp_path / 'elsewhere', {'1': 'x' * MiB})
-    (volume.path / (STATE + '-link')).symlink_to(tmp_path / 'elsewhere')
+    (volume.path / (DATABASE + '-wal')).symlink_to(tmp_path / 'elsewhere')
     write(volume.path, {'dump': 'x' * MiB})
     (volume.path / LARGE / '2').write_bytes(os.urandom(2 * MiB))
     assert 2 * MiB <= volume.size_of_files() < 3 * MiB
