@@ -39,6 +39,5 @@ def test_nothing_is_written_while_the_files_of_an_emptied_place_arrive(new_serve
     ours, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
     with ours, theirs:
         site = BackupPlace(str(backup), None, directory)
-        Candidacy(site, Volume(directory), Receiving(directory), Channel(theirs),
-                  is_alone=True).become_writer()
+        Candidacy(site, Volume(directory), Receiving(directory), Channel(theirs)).become_writer()
     assert not deliveries
