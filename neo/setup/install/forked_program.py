@@ -57,7 +57,10 @@ def _run(module: str, arguments: Sequence[str], its_input: int, its_output: int,
         runpy.run_module(module, run_name='__main__')
         status = 0
     except SystemExit as leaving:
-        status = int(leaving.code or 0)
+        if isinstance(leaving.code, str):
+            print(leaving.code, file=sys.stderr)
+        else:
+            status = leaving.code or 0
     except BaseException:
         traceback.print_exc()
     finally:

@@ -39,6 +39,7 @@ def run(directory: Path, ending: str, parent: str = 'answers') -> str:
 @pytest.mark.parametrize('ending, result', [
     ('print(answer.strip(), end="")', '0 yes'),
     ('print("no", file=sys.stderr); sys.exit(3)', '3 no\n'),
+    ('sys.exit("a reason")', '1 a reason\n'),
     ('raise ValueError("a bug")', '1 ValueError: a bug\n'),
     ('os.kill(os.getpid(), %d)' % signal.SIGKILL, '-9')])
 def test_its_status_and_output_arrive(tmp_path: Path, ending: str, result: str) -> None:
