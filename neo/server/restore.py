@@ -35,6 +35,7 @@ from ..restoring.recovery import NO_CLUSTER
 from ..restoring.resolve import Offer
 from .admission import REFRESH, with_file
 from .backup_place import FAILURES, BackupPlace
+from .lookout import Lookout
 from .memory import release_free_memory
 from .new_files import DAMAGED, Findings
 from .own_cluster import OwnCluster
@@ -106,6 +107,8 @@ class ServerRestore(RestoreDialog):
                                  self._pause.held):
             return
         self._point_out_other_backup()
+        if self._has_lost_backup and self._has_backup_returned():
+            self._has_lost_backup = False
         if self._options.dry_run:
             self._record = self._backup.writer.read()
         else:
@@ -124,6 +127,15 @@ class ServerRestore(RestoreDialog):
             if changed := self._cluster.set_keep_history(period, is_restored=True):
                 self.show(changed)
         self._server.ask(control.ADMIT)
+
+    def _has_backup_returned(self) -> bool:
+        """The server takes up to a minute to see files that were fetched for this restore."""
+        with suppress(*FAILURES):       # the restore itself reports that
+            if description := self._cluster.wait_running(0):
+                lookout = Lookout(self._backup, self._volume, self._cluster)
+                lookout.look(description)
+                return lookout.files > 0
+        return False
 
     def _point_out_other_backup(self) -> None:
         """A missing slash makes rsync put the off-site copy into a subdirectory."""

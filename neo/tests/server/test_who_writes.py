@@ -1,5 +1,6 @@
 """The table of docs/design/server.md, "Who writes the backup", with real servers."""
 import shutil
+import time
 from contextlib import closing
 
 import pytest
@@ -12,6 +13,7 @@ from .. import former
 from ..advice import advised
 from ..daemons import wait_for
 from .servers import files_of, make_silent
+from .test_restores import at
 
 HANDOVER = 90.0                 # seconds in which another member continues the backup
 
@@ -171,6 +173,22 @@ def test_a_restore_begins_a_backup_in_an_emptied_place_only_with_consent(new_ser
     server.ctl('restore', '--from', mirror, '-y')
     assert server.names() == 'page'
     server.wait_backup()
+
+
+@pytest.mark.release
+def test_a_restore_continues_a_backup_that_has_just_come_back(new_server, backup):
+    """The server has yet to see its files."""
+    server = stopped_site(new_server, backup)
+    mirror = shutil.copytree(backup, backup.with_name('mirror'))
+    empty(backup)
+    before = time.time()
+    after = server.start().edit('later')
+    server.wait_status('has vanished')
+    shutil.copytree(mirror, backup, dirs_exist_ok=True)
+    assert 'erase the last copy' not in server.ctl('restore', at(before), '-y')
+    assert server.names() == 'page'
+    server.ctl('restore', at(after), '-y')
+    assert server.names() == 'later page'
 
 
 @pytest.mark.release
