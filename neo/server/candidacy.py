@@ -89,7 +89,8 @@ class Candidacy:
         facts = self.lookout.look(self._wait_for_cluster())
         decision = decide(facts)
         self._was_emptied |= decision.verdict is Verdict.EMPTIED
-        if self._was_emptied and self.lookout.files != files_before:
+        is_standing_by = facts.turn is Turn.OTHER       # then new files may be the writer's own
+        if self._was_emptied and self.lookout.files != files_before and not is_standing_by:
             time.sleep(BEAT)            # the files are still arriving from the off-site copy
             return None
         self._report(facts, decision.verdict)
