@@ -197,8 +197,12 @@ def lose_storage(site):
 
 
 def check_copies(site):
-    output, status = site.cluster.ctl('check')
+    cluster = site.cluster
+    finished = 'the check of 12 partitions has finished'
+    earlier = cluster.master.log().count(finished)
+    output, status = cluster.ctl('check')
     assert status == 0, output
+    cluster.wait_log(cluster.master, finished, times=earlier + 1)   # the next one would be refused
 
 
 @pytest.fixture(scope='module')
