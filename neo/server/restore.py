@@ -86,6 +86,7 @@ class ServerRestore(RestoreDialog):
         self._record: Record | None = None      # as it was when no other server was writing
         self._is_own = False
         self._was_damaged = False               # when the present attempt began
+        self._has_met_damage = False            # a storage may report that only for a moment
         self._has_consent = self._is_restored = self._has_new_files = False
         facts = server.ask(control.DESCRIBE)
         self._neoctl = facts['neoctl']
@@ -180,7 +181,8 @@ class ServerRestore(RestoreDialog):
         return replace(findings, awaits=found.reason)
 
     def _findings(self, description: DescribeCluster.Answer | None) -> Findings:
-        findings = Findings(is_failing=self._is_failing(), is_damaged=self._volume.is_damaged)
+        is_damaged = self._volume.is_damaged or self._has_met_damage
+        findings = Findings(is_failing=self._is_failing(), is_damaged=is_damaged)
         if description:
             is_unfinished = is_restoring(description)
             findings = replace(findings, is_restoring=is_unfinished,
@@ -290,6 +292,7 @@ class ServerRestore(RestoreDialog):
     def _check_files(self) -> None:
         is_damaged = self._volume.is_damaged or self._is_corrupt()
         if is_damaged and not self._has_new_files and not self._obstacle(Findings(is_damaged=True)):
+            self._has_met_damage = True
             raise UsageError('the storage has met damage')
 
     def _new_attempt(self, point: Point | None = None) -> InPlaceRestore:

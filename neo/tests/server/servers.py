@@ -6,7 +6,7 @@ import subprocess
 import sys
 import time
 from collections.abc import Iterator
-from contextlib import ExitStack, closing, contextmanager
+from contextlib import ExitStack, closing, contextmanager, suppress
 from pathlib import Path
 
 import transaction
@@ -14,6 +14,7 @@ import ZODB
 
 from ...client.exception import ClusterUnavailable
 from ...client.Storage import Storage
+from ...local.control import TO_PAGE, node_ports
 from ...local.ports import Port
 from ...restoring.places.interface import WRITER
 from ...server.right_to_write import SILENCE, SKEW
@@ -22,6 +23,7 @@ from ..forkserver import ROOT
 from ..needs import CLUSTER, need
 
 TIMEOUT = 150.0                 # seconds for a command, which may watch a backup for a minute
+PORTS = 20000, 30000            # below those that the kernel gives to outgoing connections
 
 
 class Server:
@@ -31,7 +33,7 @@ class Server:
         need(CLUSTER)
         self.directory = directory
         self.host = '127.%d.%d.%d' % tuple(random.SystemRandom().sample(range(2, 250), 3))
-        self.port = stack.enter_context(closing(Port(self.host))).number
+        self.port = _reserve_ports(stack)
         self.variables = {'CONTAINER': 'yes', 'DIR': directory, 'HTTP': self.host,
                           'BIND': '%s:%d' % (self.host, self.port), **variables}
         self.wrapper: list[str] = []
@@ -145,6 +147,17 @@ class Server:
             last = storage.lastTransaction().hex()
         place = Path(str(self.variables['BACKUP']))
         wait_for(lambda: any(place.glob('*-%s.neobackup' % last)), 'the backup', deadline)
+
+
+def _reserve_ports(stack: ExitStack) -> int:
+    """Return a port for the master.  All of the server's ports are free on every address."""
+    while True:
+        number = random.SystemRandom().randrange(*PORTS)
+        with ExitStack() as attempt, suppress(OSError):
+            for port in *node_ports(number), number + TO_PAGE:
+                attempt.enter_context(closing(Port('0.0.0.0', port)))
+            stack.push(attempt.pop_all())
+            return number
 
 
 def make_silent(backup: Path) -> None:

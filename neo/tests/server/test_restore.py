@@ -2,7 +2,6 @@
 Most tests run the job in this process, so that they can act while it asks."""
 import os
 import re
-
 import subprocess
 import sys
 from collections.abc import Callable, Iterator
@@ -137,7 +136,7 @@ def test_an_intact_database_stays_in_its_place(server: Server) -> None:
 def test_a_damaged_database_that_cannot_move_is_erased(server: Server) -> None:
     stopped_site(server)
     Volume(str(server.directory)).note_damage()
-    with closing(SmallDisk(server.directory / (DATABASE + '-other'), MiB)):
+    with closing(SmallDisk(server.directory / (DATABASE + '.rescued-1'), MiB)):
         restore(server.start(), '--no-history')
         assert server.names() == 'late page' and not kept(server)
         server.stop()
@@ -220,7 +219,8 @@ def test_no_files_move_once_one_has_become_a_mount_point(server: Server) -> None
     Volume(str(server.directory)).note_damage()
     with ExitStack() as stack:
         def mount() -> None:
-            stack.enter_context(closing(SmallDisk(server.directory / (DATABASE + '-other'), MiB)))
+            path = server.directory / (DATABASE + '.rescued-1')
+            stack.enter_context(closing(SmallDisk(path, MiB)))
 
         assert 'Nothing was changed' in restore(server, status=1, meanwhile=mount)
 

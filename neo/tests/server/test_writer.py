@@ -15,7 +15,7 @@ from ...protocol.limits import MAX_WRITER_CLAIMS, MiB
 from ...protocol.packets import ClaimBackup
 from ...protocol.types import TurnRequest, WriterClaim
 from ...server.backup_place import check_may_write
-from ...server.claims import FILE, Claims, SavedClaims
+from ...server.claims import FILE, WANTED, Claims, SavedClaims
 from ...server.heartbeat import Heartbeat
 from ...server.writer import VERSIONS, Superseded, Writer
 from ..buckets import new_prefix
@@ -100,10 +100,10 @@ def test_a_member_without_its_cluster_is_silent_once_another_wants_the_turn(new_
     server = new_server('volume').start()
     server.edit('page')
     directory = str(server.directory)
-    alone, awaited = [Writer(LocalMedium(str(backup)), directory) for _ in range(2)]
-    record = begin(alone)
+    writer = Writer(LocalMedium(str(backup)), directory)
+    record = begin(writer)
     ask_as_other_member(directory, record, TurnRequest.ASK)
-    record = awaited.beat(record)
+    record = writer.beat(record)
     server.stop()
     (server.directory / 'storage.sqlite').write_bytes(b'damaged!' * 4096)
     server.start()
@@ -112,11 +112,12 @@ def test_a_member_without_its_cluster_is_silent_once_another_wants_the_turn(new_
     wait_for(lambda: admin.describe().primary, 'a primary')
 
     make_silent(backup)
-    before = alone.read()
-    Heartbeat(awaited, record)._beat()
-    assert alone.read() == before
-    Heartbeat(alone, record)._beat()
-    assert alone.read().written > before.written
+    before = writer.read()
+    Heartbeat(writer, record)._beat()
+    assert writer.read() == before
+    (server.directory / WANTED).unlink()
+    Heartbeat(writer, record)._beat()
+    assert writer.read().written > before.written
 
 
 def test_the_cluster_learns_a_claim_that_only_a_volume_has(two_volumes):
