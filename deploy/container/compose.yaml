@@ -1,5 +1,5 @@
 # A small cluster: one master, two storages that each hold a full copy, and an admin node.
-# docs/containers.md explains it.  Any key of neo.conf can be added as NEO_<KEY>.
+# docs/kubernetes-manifests.md explains it.  Any key of neo.conf can be added as NEO_<KEY>.
 
 # The project owns the volumes.  With the default name, all checkouts would share them.
 name: ${COMPOSE_PROJECT_NAME:?write COMPOSE_PROJECT_NAME=NAME into the file .env, with a name of

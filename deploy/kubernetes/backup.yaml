@@ -1,5 +1,5 @@
 # A nightly, encrypted backup of the cluster of neo.yaml into a bucket, a weekly check, and the
-# restore.  Create the Secret `neo-backup` first: see docs/containers.md.
+# restore.  Create the Secret `neo-backup` first: see docs/kubernetes-manifests.md.
 apiVersion: v1
 kind: ConfigMap
 metadata:

@@ -1,4 +1,4 @@
-# Apply this directory with `kubectl apply -k`: see docs/containers.md.
+# Apply this directory with `kubectl apply -k`: see docs/kubernetes-manifests.md.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources: [neo.yaml, backup.yaml]

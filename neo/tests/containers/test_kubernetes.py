@@ -100,5 +100,5 @@ def test_all_pods_run_this_release() -> None:
 def test_the_image_is_named_once() -> None:
     manifests = ''.join(path.read_text() for path in DEPLOY.glob('kubernetes/*.yaml'))
     assert set(re.findall(' image: (.*)', manifests)) == {'registry.example.com/neo'}
-    advised = re.findall(r'kubectl ((?:apply|set) [^`\n]*)', text('containers.md'))
+    advised = re.findall(r'kubectl ((?:apply|set) [^`\n]*)', text('kubernetes-manifests.md'))
     assert set(advised) == {'apply -k deploy/kubernetes'}

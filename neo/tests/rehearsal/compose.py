@@ -1,4 +1,4 @@
-"""The Compose project of docs/containers.md, on the machine that has Podman."""
+"""The Compose project of docs/kubernetes-manifests.md, on the machine that has Podman."""
 from collections.abc import Sequence
 from typing import Any
 
@@ -6,7 +6,7 @@ from .lab import wait_until
 from .mishaps import expect
 from .podman import Podman
 
-PAGE = 'containers'
+PAGE = 'kubernetes-manifests'
 DIRECTORY = 'deploy/container'
 CONTAINER = 'container_%s_1'    # of a service
 NODES = 'master', 'storage1', 'storage2', 'admin'

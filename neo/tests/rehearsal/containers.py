@@ -62,7 +62,7 @@ def _start_previous_release(compose: Compose) -> None:
     lab = compose.lab
     plone_image.provide(compose.podman)
     compose.run('echo COMPOSE_PROJECT_NAME=container > .env; git reset --hard ' + PREVIOUS_COMMIT)
-    compose.follow('Plone')
+    compose.follow('Add Plone')
     compose.run("sed -i '1i # The operator has changed this file.' compose.yaml")
     compose.expect_release(PREVIOUS_RELEASE)
     compose.run(PROXY.format(port=plone.PORT, address=lab.address(compose.machine.name)))

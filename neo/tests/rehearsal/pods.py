@@ -1,4 +1,4 @@
-"""The Kubernetes procedures of docs/containers.md, with Podman's pods and an application."""
+"""The Kubernetes procedures of docs/kubernetes-manifests.md, with Podman's pods and an application."""
 import os
 import re
 from functools import partial
