@@ -11,7 +11,7 @@ CONFIGURATION = '''
 <zodb>
     <NEOStorageFromEnvironment/>
 </zodb>'''
-PAUSE = .01
+PAUSE = .1
 
 
 def main() -> None:
@@ -26,7 +26,7 @@ def main() -> None:
         with db.transaction() as connection:
             connection.root()['items'][count] = PersistentList([count])
         count += 1
-        print('committed', count, flush=True)
+        print('committed %d at %.3f' % (count, time.time()), flush=True)
         time.sleep(PAUSE)
 
 

@@ -47,7 +47,7 @@ class Application:
 
     def _last(self, word: str) -> int:
         log = self._kubelet.machine.run('podman logs ' + self._container)
-        return max(map(int, re.findall(r'^%s (\d+)$' % word, log, re.M)), default=0)
+        return max(map(int, re.findall(r'^%s (\d+)' % word, log, re.M)), default=0)
 
 
 class Pods:
