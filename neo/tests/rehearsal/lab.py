@@ -37,6 +37,7 @@ class Lab:
         self.directory = directory
         self.machines: dict[str, Machine] = {}
         self.substitutions: list[str] = []
+        self.cleanups = ExitStack()     # closed once the machines are off
         self._addresses: dict[str, str] = {}
         self._numbers = count(1)
         self._began = time.monotonic()
@@ -60,6 +61,7 @@ class Lab:
         for machine in self.machines.values():
             machine.power_off()
         self._switch.communicate()
+        self.cleanups.close()
 
     def say(self, text: str) -> None:
         print('%4d s  %s' % (time.monotonic() - self._began, text), flush=True)
@@ -125,12 +127,13 @@ class Lab:
 
     # -- machines ---------------------------------------------------------------------------------
     def machine(self, name: str, layers: Sequence[Path] = (), online: bool = False,
-                system: Path | None = None) -> Machine:
+                system: Path | None = None, disks: dict[str, Path] | None = None) -> Machine:
         """Boot a fresh machine, which replaces any other of that name.
 
         Root can log in from each machine to the others. An `online` machine is in this computer's
         network instead, where it can download packages; it runs neither sshd nor supervisor.
-        `system` replaces the usual Debian below the layers.
+        `system` replaces the usual Debian below the layers. `disks` maps the machine's paths to
+        directories of this computer, which it can write, and which can carry overlays.
         """
         if name in self.machines:
             self.machines.pop(name).destroy()
@@ -139,7 +142,8 @@ class Lab:
             mounts |= {'/mnt/wheels': cache.wheels(), '/mnt/debs': self.debs(DEBIAN_PACKAGES)}
         machine = self.machines[name] = Machine(
             name, self.directory / ('%s-%d' % (name, next(self._numbers))),
-            [*layers, system or cache.debian()], mounts, None if online else self._connect)
+            [*layers, system or cache.debian()], mounts, None if online else self._connect,
+            disks or {})
         machine.boot()
         if online:
             self._allow_downloads(machine)

@@ -29,7 +29,7 @@ mount -t devpts -o newinstance,ptmxmode=666 devpts dev/pts
 mount -t tmpfs tmpfs dev/shm
 ln -s pts/ptmx /proc/self/fd dev/
 ln -s fd/0 dev/stdin; ln -s fd/1 dev/stdout; ln -s fd/2 dev/stderr
-while [ $# != 0 ]; do mkdir -p ".$1"; mount --bind -o ro "$2" ".$1"; shift 2; done
+while [ $# != 0 ]; do mkdir -p ".$1"; mount --bind -o "$3" "$2" ".$1"; shift 3; done
 pivot_root . media
 hash -r
 umount -l /media
@@ -49,14 +49,16 @@ until supervisorctl pid; do sleep 0.1; done
 class Machine:
     """Its disk is an overlay over `layers`, of which the first is on top.
 
-    `mounts` maps its paths to directories of this computer, which it can only read. `connect`
-    plugs it into a network. Without that it shares this computer's, and starts no services.
+    `mounts` maps its paths to directories of this computer, which it can only read, and `disks` to
+    directories that it can write. `connect` plugs it into a network. Without that it shares this
+    computer's, and starts no services.
     """
 
     def __init__(self, name: str, directory: Path, layers: Sequence[Path], mounts: dict[str, Path],
-                 connect: Callable[['Machine'], None] | None) -> None:
+                 connect: Callable[['Machine'], None] | None, disks: dict[str, Path]) -> None:
         self.name, self.directory = name, directory
         self._layers, self._mounts, self._connect = layers, mounts, connect
+        self._disks = disks
         self.environment = dict(ENVIRONMENT)
         self.pid = 0            # of its first process, while it is on
         for part in 'upper', 'root':
@@ -66,7 +68,10 @@ class Machine:
         shutil.rmtree(self.directory / 'work', ignore_errors=True)
         (self.directory / 'work').mkdir()
         network = ['--net'] if self._connect else []
-        mounts = [str(path) for pair in self._mounts.items() for path in pair]
+        mounts = []
+        for mode, directories in ('ro', self._mounts), ('rw', self._disks):
+            for path, directory in directories.items():
+                mounts += [path, str(directory), mode]
         self._outer = subprocess.Popen(
             ['unshare', '--mount', '--uts', '--ipc', '--pid', *network, '--fork', '--kill-child',
              'bash', '-c', INIT, 'init', *mounts],

@@ -75,6 +75,13 @@ class Manual:
                        for number in range(len(self.blocks(page, heading))))]
 
 
+def sides(diff: str) -> tuple[str, str]:
+    """Return the text before a diff, and the text after it."""
+    lines = diff.splitlines(keepends=True)
+    return (''.join(line[1:] for line in lines if not line.startswith('+')),
+            ''.join(line[1:] for line in lines if not line.startswith('-')))
+
+
 def _commands(block: str) -> list[str]:
     """Join continued lines, and split after a final `&&`: the caller stops at a failure anyway.
     In a transcript, only the lines with a prompt are commands."""

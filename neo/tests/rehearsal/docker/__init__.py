@@ -1,0 +1,1 @@
+"""Debian's Docker engine and its Swarm, on the lab's machines."""

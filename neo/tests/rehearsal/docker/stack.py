@@ -1,0 +1,179 @@
+"""One deployed stack, and the operator who edits its file and types the manual's commands."""
+import json
+import re
+import shlex
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager
+from datetime import UTC, datetime
+from typing import Any, NamedTuple
+
+import yaml
+
+from ..lab import wait_until
+from ..mishaps import expect
+from .engine import PROJECT, Engine
+from .swarm import Swarm
+
+SERVICES = {'BACKEND': 'backend', 'NEO': 'neo', 'DB': 'db'}     # by the manual's placeholders
+DEPLOY_TIMEOUT = 300
+NEXT_RELEASE = '''rm -rf /srv/next && git clone --quiet REPOSITORY /srv/next && cd /srv/next &&
+sed -i "/^__version__/s/'$/+next'/" neo/own_version.py &&
+docker build --quiet -t %s -f deploy/container/Containerfile .'''
+DIALOG = '/run/dialog'
+KEYBOARD = '/run/keyboard'
+
+
+class Container(NamedTuple):
+    name: str
+    node: Engine
+
+
+def time_argument(moment: float) -> str:
+    return shlex.quote(datetime.fromtimestamp(moment, UTC).strftime('%F %T +00:00'))
+
+
+class Stack:
+    """`file` is the content of the stack file. Commands are typed on a manager."""
+
+    def __init__(self, swarm: Swarm, name: str, file: Any) -> None:
+        self.swarm = swarm
+        self.lab = swarm.lab
+        self.name = name
+        self.file = file
+
+    def save(self) -> None:
+        (self.swarm.project / (self.name + '.yaml')).write_text(yaml.safe_dump(self.file))
+
+    def avoid_virtual_addresses(self) -> None:
+        self.lab.substitute('services get `endpoint_mode: dnsrr`, since the kernel may lack IPVS')
+        for service in self.file['services'].values():
+            service.setdefault('deploy', {})['endpoint_mode'] = 'dnsrr'
+
+    def fill_in(self, command: str) -> str:
+        """Replace the manual's placeholders."""
+        internet = self.swarm.internet
+        command = command.replace('git+REPOSITORY', 'git+' + internet.http_url)
+        command = command.replace('REPOSITORY', internet.git_url)
+        command = command.replace('REGISTRY', internet.registry)
+        command = command.replace('STACK', self.name)
+        return re.sub(r'(?<= )(%s)(?= )' % '|'.join(SERVICES),
+                      lambda found: self._local_container(SERVICES[found[0]]), command)
+
+    def _local_container(self, service: str) -> str:
+        """The servers neo2 and neo3 count as `neo`."""
+        manager = self.swarm.manager
+        names = self._containers_on(manager, service + '[0-9]?')
+        expect(names, '%s has no container of %s_%s' % (manager.name, self.name, service))
+        return names[0]
+
+    def type(self, *commands: str) -> str:
+        """Run commands in the project's directory, with the placeholders filled in."""
+        outputs = []
+        for command in commands:
+            outputs.append(self.lab.type(self.swarm.manager.machine,
+                                         ['cd %s; %s' % (PROJECT, self.fill_in(command))]))
+        return ''.join(outputs)
+
+    def ask(self, command: str) -> str:
+        """Run a command without showing it."""
+        return self.swarm.manager.machine.run(self.fill_in(command))
+
+    def refused(self, command: str) -> str:
+        """Return the output of a command that must fail."""
+        return self.type('if %s; then false; fi' % command)
+
+    def converse(self, command: str, stop_applications: str) -> str:
+        """Run a command on a terminal, and do what it asks for. Return the dialog."""
+        machine = self.swarm.manager.machine
+        command = self.fill_in(command)
+        self.lab.say('%s# %s' % (machine.name, command))
+        began = time.monotonic()
+        machine.run('true >%s; rm -f %s; mkfifo %s' % (DIALOG, KEYBOARD, KEYBOARD))
+        terminal = machine.start('timeout 600 script -qefc %s %s <>%s >/dev/null'
+                                 % (shlex.quote(command), DIALOG, KEYBOARD))
+        dialog = machine.path(DIALOG)
+        has_stopped = False
+        answers = 0
+        while terminal.poll() is None:
+            text = dialog.read_text()
+            if 'stop the applications now' in text and not has_stopped:
+                self.type(stop_applications)
+                has_stopped = True
+            if text.count('(yes/no)') > answers:
+                machine.run('echo yes >' + KEYBOARD)
+                answers += 1
+            time.sleep(0.2)
+        terminal.communicate()
+        text = re.sub(r'\n+', '\n' + ' ' * 12, dialog.read_text())
+        self.lab.say('after %.0f s: %s' % (time.monotonic() - began, text))
+        expect(not terminal.returncode, 'the command exited with %d' % terminal.returncode)
+        return text
+
+    def scale(self, service: str, replicas: int) -> None:
+        self.type('timeout %d docker service scale %s_%s=%d >/dev/null'
+                  % (DEPLOY_TIMEOUT, self.name, service, replicas))
+        if not replicas:
+            self.wait_until_gone(service)
+
+    def wait_until_gone(self, service: str) -> None:
+        wait_until(lambda: expect(not self.containers(service), 'a task still runs'))
+
+    def _containers_on(self, node: Engine, service: str) -> list[str]:
+        return sorted(node.machine.run("docker ps --format {{.Names}} --filter 'name=^%s_%s[.]'"
+                                       % (self.name, service)).split())
+
+    def containers(self, service: str) -> list[Container]:
+        """Return those that run. `service` is a regular expression."""
+        return [Container(name, node) for node in self.swarm.nodes.values() if node.is_on
+                for name in self._containers_on(node, service)]
+
+    def container(self, service: str) -> Container:
+        containers = self.containers(service)
+        expect(containers, '%s_%s has no container' % (self.name, service))
+        return containers[0]
+
+    def status(self) -> Any:
+        """Return what monitoring says."""
+        return json.loads(self.ask('docker exec NEO curl --silent http://127.0.0.1:9998/status'))
+
+    def expect_ok(self) -> None:
+        def check() -> None:
+            status = self.status()
+            expect(status['status'] == 'OK', 'monitoring says %s' % status)
+        wait_until(check)
+
+    def last_tid(self) -> str:
+        tid, = re.findall(r'last_tid = (\S+)', self.ask('docker exec NEO neoctl print ids'))
+        return str(tid)
+
+    def wait_for_backup(self, tid: str) -> None:
+        def check() -> None:
+            summary = self.ask('docker exec NEO neoctl print summary')
+            saved = re.findall(r'(?m)^backup .* up to (0x\w+)', summary)
+            expect(saved and saved[0] >= tid, summary)
+        wait_until(check)
+
+    def wait_for_log(self, service: str, pattern: str) -> str:
+        """Wait until the service's newest task has logged this pattern, and return the match."""
+        def search() -> None:
+            log = ''
+            for node in self.swarm.nodes.values():
+                if node.is_on:
+                    log += node.machine.run(
+                        "docker ps --all --quiet -f 'name=^%s_%s[.]' -f status=running"
+                        " -f status=exited | head -n 1 | xargs -r docker logs"
+                        % (self.name, service))
+            matches.extend(re.findall(pattern, log))
+            expect(matches, 'the log of %s lacks `%s`:\n%s' % (service, pattern, log[-3000:]))
+        matches: list[str] = []
+        wait_until(search)
+        self.lab.say('%s logs: %s' % (service, matches[0]))
+        return matches[0]
+
+    @contextmanager
+    def keeping(self, service: str) -> Iterator[None]:
+        """Fail if Swarm replaces one of the service's tasks during this block."""
+        before = self.containers(service)
+        yield
+        expect(self.containers(service) == before, 'Swarm has replaced a task of ' + service)
