@@ -12,7 +12,7 @@ from ..protocol import limits
 from ..protocol.packets import (DescribeActivity, DescribeCluster, DescribeIds, DescribeVitals,
                                 Identify, ProtectionTold)
 from ..protocol.types import Address, BackupAge, ClusterState, ErrorCode, NodeKind, Refusal
-from . import delivered_alerts, primary as follow, serve, worker
+from . import delivered_alerts, own_server, primary as follow, serve, worker
 from .lookout import Lookout
 from .recurrences import LOST_PRIMARY, SERVES
 from .refusal import NOT_ASKED, refusal_in
@@ -52,6 +52,7 @@ class Admin(Node):
 
     kind = NodeKind.ADMIN
     has_page = has_alerts = False       # is `latest` asked for, and for what?
+    server: own_server.OwnServer | None = None      # if a neoserver runs this node
 
     def __init__(self, rnd, cluster, masters, address, name='', backup_max_age=0):
         super().__init__(rnd)
@@ -228,6 +229,12 @@ class Admin(Node):
 
     def why(self):
         """What the cluster waits for and since when, in words; empty if it does not."""
+        reason = self._own_reason()
+        if reason and self.server and self.server.why_down:
+            return '%s (%s)' % (self.server.why_down, reason)
+        return reason
+
+    def _own_reason(self) -> str:
         if self.primary is None:
             return self.seek.waiting(self.now)
         if self.primary.silent:
@@ -286,4 +293,4 @@ class Admin(Node):
             description.refusal = NOT_ASKED
         return description
 
-    handlers = handler_table(discovery, follow, delivered_alerts, serve, vitals, worker)
+    handlers = handler_table(discovery, follow, delivered_alerts, own_server, serve, vitals, worker)

@@ -11,6 +11,8 @@ from .base.command import ClusterCommand, Output, Result, Risk
 NEW_SITE = ('the data of this volume would become the site, in place of that in %s. This server'
             ' would continue that backup, whose earlier times stay restorable. If it is the backup'
             ' of production, and this is a copy, do not go on')
+NO_PLACE = ('the data of this cluster would become the site, although the backup of another server'
+            ' may have the real one')
 NEW_BACKUP = ('a new backup would begin in %s, where the earlier one has vanished. A script that'
               ' mirrors this place may then erase the last copy of all earlier points in time')
 
@@ -45,7 +47,7 @@ class Resume(ClusterCommand):
             if facts['needs_decision']:
                 self.server = directory
                 question = NEW_BACKUP if facts.get('has_lost_backup') else NEW_SITE
-                self.takeover = question % facts['place']
+                self.takeover = question % facts['place'] if facts['place'] else NO_PLACE
 
     def _check_not_empty(self, why: str, place: str | None) -> None:
         """With -y, nobody reads a question, and an empty site would take the real one's place."""

@@ -76,7 +76,7 @@ def _storages_text(found: Data, description: DescribeCluster.Answer) -> str:
     pending = found['storages_pending']
     if not pending or description.table is None:    # `start` takes all storages of a new cluster
         return text
-    if health.should_add_all(found):
+    if health.should_add_all(found) and not health.is_growing(description):
         return text + ', %d not added (neoctl add all, then neoctl tweak)' % pending
     return text + ', %d pending' % pending
 

@@ -140,6 +140,18 @@ class TurnRequest(IntEnum):
     NONE, ASK, INSIST, RELEASE = range(4)
 
 
+class PlaceState(IntEnum):
+    """What a neoserver knows of the place of its backup.  NONE: it has no backup.  FREE: no site is
+    there.  TAKEN: a site is there, or a restore has set one aside.  OWN: its cluster's site is."""
+    NONE, FREE, UNKNOWN, UNREADABLE, TAKEN, OWN = range(6)
+
+
+class ServerOrder(IntEnum):
+    """SET_ASIDE stops the master and the storage of a neoserver, and sets their files aside.  BEGIN
+    starts them on new files."""
+    SET_ASIDE, BEGIN = range(2)
+
+
 class Incomplete(IntEnum):
     """Why a cluster does not have all of its data."""
     NO, EMPTIED, RESTORE, MIGRATION, FIRST_COPY, UPSTREAM, PROMOTED = range(7)
@@ -196,6 +208,8 @@ ClusterStateType = Enum(ClusterState)
 ClientKindType = Enum(ClientKind)
 HoldKindType = Enum(HoldKind)
 TurnRequestType = Enum(TurnRequest)
+PlaceStateType = Enum(PlaceState)
+ServerOrderType = Enum(ServerOrder)
 IncompleteType = Enum(Incomplete)
 RefusalCauseType = Enum(RefusalCause)
 EncodingType = Enum(Encoding)
@@ -447,6 +461,15 @@ WriterClaim = Struct('WriterClaim', """What a cluster knows of the writer's reco
 a `site`: it has had `token` at `beat`, and may have `next_token`.  `rival` says which record of
 another cluster it has seen since.""",
                      site=Name, beat=Count, token=Label, next_token=Label, rival=Label)
+ServerState = Struct('ServerState', """What a neoserver says about itself.  Its volume has the
+cluster `cluster_id`, and `awaits_restore` until applications may connect.  `directory` identifies
+the backup in its directory, if it has one.  It `is_busy` with a command, and `is_held` while it
+keeps its master and storage stopped.  `set_aside` is the directory of their files between two
+orders, and `obstacle` says why those cannot move.  Its disk has `size` bytes.""",
+                     cluster=Name, masters=List(Address, limits.MAX_MASTERS),
+                     cluster_id=Optional(Uuid), awaits_restore=Bool, place=PlaceStateType,
+                     directory=Label, is_busy=Bool, is_held=Bool, set_aside=Text, obstacle=Text,
+                     size=Count, free=Count)
 Staging = Struct('Staging', """The mark of a staging copy: its `source`, and the `time` at which its
 last refresh began.""", source=Label, time=Time, is_unfinished=Bool)
 RestoredFrom = Struct('RestoredFrom', """The source of a restore: a `point` in time of a `branch` in

@@ -118,6 +118,18 @@ class TurnRequest(IntEnum):
     INSIST = 2
     RELEASE = 3
 
+class PlaceState(IntEnum):
+    NONE = 0
+    FREE = 1
+    UNKNOWN = 2
+    UNREADABLE = 3
+    TAKEN = 4
+    OWN = 5
+
+class ServerOrder(IntEnum):
+    SET_ASIDE = 0
+    BEGIN = 1
+
 class Incomplete(IntEnum):
     NO = 0
     EMPTIED = 1
@@ -179,6 +191,8 @@ ClusterStateType: Type
 ClientKindType: Type
 HoldKindType: Type
 TurnRequestType: Type
+PlaceStateType: Type
+ServerOrderType: Type
 IncompleteType: Type
 RefusalCauseType: Type
 EncodingType: Type
@@ -589,6 +603,20 @@ class WriterClaim(NamedTuple):
     token: str
     next_token: str
     rival: str
+
+class ServerState(NamedTuple):
+    cluster: str
+    masters: tuple[Address, ...]
+    cluster_id: bytes | None
+    awaits_restore: bool
+    place: int
+    directory: str
+    is_busy: bool
+    is_held: bool
+    set_aside: str
+    obstacle: str
+    size: int
+    free: int
 
 class Staging(NamedTuple):
     source: str

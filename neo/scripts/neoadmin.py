@@ -8,6 +8,7 @@ from pathlib import Path
 from .. import admin
 from ..admin import web
 from ..admin.node import Admin
+from ..admin.own_server import why_not_up_to_date
 from ..configuration.options import ADMIN
 from ..runtime.network.http import Answer
 from ..runtime.system.output import program
@@ -46,6 +47,8 @@ def listen(options, node, loop):
         page = status_page()
 
         def answer(path, query):
+            if path == '/up-to-date' and node.server:
+                return Answer(*web.plain(why_not_up_to_date(node.latest(), node.address[0])))
             text, kind, status = web.answer(node.latest, node.activity, page, path, query)
             return Answer(text + metrics.metrics(node) if kind == web.METRICS else text, kind,
                           status)

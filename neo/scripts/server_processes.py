@@ -21,6 +21,7 @@ from ..runtime.network.listening import ListenError, listen
 from ..runtime.security.protection import ProtectionError
 from ..runtime.system.logs import Log, report
 from ..server import memory, notices, settings
+from ..server.group import in_effect
 from ..server.settings import Backup, Settings
 from ..server.supervisor import Mains, Supervisor
 from ..server.volume import Volume
@@ -77,8 +78,9 @@ def _open_volume(found: Settings) -> Volume:
     else:
         _check_ports(found)
         volume.open(found.cluster)
-    volume.write_conf(found.conf())
     volume.finish_moves()
+    volume.note_list(bool(found.peers))
+    volume.write_conf(in_effect(found, volume).conf())
     host, port = found.bind
     reach_directly(found.host, control.node_ports(port), host)
     if control.is_container():          # the root may be read-only, and small
@@ -116,15 +118,18 @@ class Processes:
         self._volume = volume
 
     def mains(self) -> Mains:
-        jobs = self._back_up, self._check, self._keep_history, self._accept
+        jobs = self._back_up, self._check, self._keep_history, self._accept, self._members
         return Mains(self._master, self._storage, self._admin,
                      *[partial(self._run_job, job) for job in jobs])
+
+    def _arguments(self, daemon: str) -> list[str]:
+        return in_effect(self._settings, self._volume).arguments(daemon)
 
     def _master(self, channel: Channel) -> int:
         def attach(options: Namespace, master: Any, loop: Loop) -> None:
             metrics.listen(options, master, loop)
             notices.attach_to_master(master, loop, channel)
-        return int(run_daemon(MASTER, '', self._settings.arguments(MASTER), neomaster.check,
+        return int(run_daemon(MASTER, '', self._arguments(MASTER), neomaster.check,
                               neomaster.make, attach))
 
     def _storage(self, channel: Channel) -> int:
@@ -140,14 +145,14 @@ class Processes:
         def failed(error: Exception) -> None:
             if is_damage(error):
                 self._volume.note_damage()
-        return int(run_daemon(STORAGE, '', self._settings.arguments(STORAGE), neostorage.check,
+        return int(run_daemon(STORAGE, '', self._arguments(STORAGE), neostorage.check,
                               make, readers=neostorage.readers, failed=failed))
 
     def _admin(self, channel: Channel) -> int:
         def attach(options: Namespace, admin: Any, loop: Loop) -> None:
             neoadmin.listen(options, admin, loop)
             notices.attach_to_admin(admin, loop, channel)
-        return int(run_daemon(ADMIN, '', self._settings.arguments(ADMIN), neoadmin.check,
+        return int(run_daemon(ADMIN, '', self._arguments(ADMIN), neoadmin.check,
                               neoadmin.make, attach))
 
     # -- the jobs ---------------------------------------------------------------------------------
@@ -205,3 +210,13 @@ class Processes:
         outcome = accept(self._backup, self._settings.directory)
         channel.send(result=outcome.text, is_backed_up=outcome.is_backed_up)
         return 0
+
+    def _members(self, channel: Channel, log: Log) -> int:
+        from ..commands.base.connection import connection_by_file
+        from ..server.members import Members
+        from ..server.members_job import MembersJob
+        found = self._settings
+        log.name = 'neoserver'
+        members = Members(found.directory, found.own, found.peers)
+        admin = connection_by_file(os.path.join(found.directory, control.CONF))
+        MembersJob(members, admin, self._volume.set_aside_command, channel, log).run()

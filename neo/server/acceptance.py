@@ -3,14 +3,13 @@ from contextlib import closing, suppress
 from typing import NamedTuple
 
 from ..history.errors import reason
+from .admission import ADMITTED
 from .backup_place import FAILURES, BackupPlace
 from .lookout import Lookout
 from .own_cluster import OwnCluster
 from .right_to_write import Data, Verdict, decide
 from .settings import Backup
 from .volume import Volume
-
-ADMITTED = 'applications are admitted'
 
 
 class Outcome(NamedTuple):

@@ -3,6 +3,7 @@ import re
 from math import inf
 
 from ..local.control import Message, is_container
+from ..protocol.types import PlaceState
 from .right_to_write import Verdict
 from .settings import Settings
 from .volume import Volume
@@ -12,6 +13,7 @@ from .volume import Volume
 FIRST_LOOK = 10.0
 WITHOUT_RIGHT = Verdict.WATCH, Verdict.OUTDATED, Verdict.FOREIGN
 
+ADMITTED = 'applications are admitted'
 REFUSED = 'applications are refused, because '
 LOOKING = REFUSED + 'the backup in %(place)s is being looked at'
 UNREADABLE = (REFUSED + 'this volume is empty, and the backup in %(place)s may have the site, but'
@@ -21,6 +23,10 @@ AWAITED = (REFUSED + 'this volume is new, and the site is in the backup %(place)
            ' volume is on another machine, start the server there. If that is lost, run'
            ' `neoctl restore --in-place`. To begin a new site here, run `neoctl resume'
            ' --accept-data`. For a staging copy, %(staging)s')
+AWAITED_BY_ALL = (REFUSED + 'all volumes are new, and the site is in the backup %(place)s. If its'
+                  ' own volumes are lost, run `neoctl restore --in-place`. To begin a new site'
+                  ' here, run `neoctl resume --accept-data`. For a staging copy, %(staging)s')
+ASKING = REFUSED + 'this volume is new, and the other servers are being asked about the site'
 SUPERSEDED = (REFUSED + 'another volume has continued the backup in %(place)s, so this one is'
               ' outdated, or a copy. If the site has moved to another machine, start the server'
               ' there. To get the latest data here, run `neoctl restore --in-place`. To keep'
@@ -50,7 +56,8 @@ def with_file(text: str, neoctl: str) -> str:
 
 class Admission:
     """A volume that has no database when this is created awaits a restore, unless the backup turns
-    out to have no site."""
+    out to have no site.  With several members, `membership.standing` decides that, and gives the
+    `refusal_of_group`.  `directory` identifies the backup, if that is in a directory."""
 
     def __init__(self, settings: Settings, volume: Volume, now: float) -> None:
         self._backup = settings.backup
@@ -61,12 +68,17 @@ class Admission:
         self._looks_until = -inf
         # From then on it refuses nobody: a mistaken restore elsewhere must not stop production.
         self._has_admitted = False
-        if self._backup is None:
-            if not volume.was_set_aside:        # otherwise, an empty site would open
+        self._has_peers = bool(settings.peers)
+        self._is_free = self._is_own = False            # the place, as the job has reported it
+        self.refusal_of_group = self.directory = ''
+        if self._has_peers and volume.cluster_id() is None:     # another one may have a backup
+            volume.await_restore()
+        elif self._backup is None:
+            if not (self._has_peers or volume.was_set_aside):   # or else an empty site would open
                 volume.end_wait()
         elif volume.has_database:
             self._looks_until = now + FIRST_LOOK
-        elif settings.is_alone:         # otherwise, the other machines have the site
+        elif settings.is_alone:         # otherwise, it joins the cluster that has the site
             volume.await_restore()
         self.awaits_restore = volume.awaits_restore
 
@@ -89,8 +101,12 @@ class Admission:
             self._looks_until = self._now + FIRST_LOOK
         if 'is_suspect' in message and self._is_looking:
             self._looks_until = inf if message['is_suspect'] else self._now + FIRST_LOOK
-        is_new_site = message.get('is_free') and not self._volume.was_set_aside
-        if self.awaits_restore and (is_new_site or message.get('has_site')):
+        if message.keys() & {'verdict', 'is_free', 'has_site'}:
+            self._is_free = bool(message.get('is_free'))
+            self._is_own = bool(message.get('has_site'))
+        self.directory = message.get('directory', self.directory)
+        has_site = self.place in (PlaceState.FREE, PlaceState.OWN)
+        if self.awaits_restore and has_site and not self._has_peers:
             self._volume.end_wait()
             self.awaits_restore = False
         if self._verdict or self._problem:
@@ -103,6 +119,7 @@ class Admission:
         self._has_admitted = True
         self._looks_until = -inf
         self._verdict = None
+        self._is_free = self._is_own = False
         self._problem = ''
 
     def begin_again(self) -> None:
@@ -111,6 +128,21 @@ class Admission:
         self._has_admitted = False
         self._looks_until = -inf
         self._verdict = Verdict.FOREIGN
+        self._is_free = self._is_own = False
+
+    @property
+    def place(self) -> PlaceState:
+        if self._is_own:
+            return PlaceState.OWN
+        if self.awaits_restore and self._volume.was_set_aside:
+            return PlaceState.TAKEN
+        if self._backup is None:
+            return PlaceState.NONE
+        if self._is_free:
+            return PlaceState.FREE
+        if self._verdict:
+            return PlaceState.TAKEN
+        return PlaceState.UNREADABLE if self._problem else PlaceState.UNKNOWN
 
     @property
     def _is_looking(self) -> bool:
@@ -141,12 +173,16 @@ class Admission:
     def is_undecided(self) -> bool:
         """Whether it refuses applications only until the job has reported."""
         has_report = self._verdict or self._problem or self._backup is None
+        if self._has_peers:
+            has_report = self.refusal_of_group
         return self._is_looking or self.awaits_restore and not has_report
 
     def refusal(self) -> str:
         """Return why applications cannot connect, or ''."""
         if self.awaits_restore and (why := self._volume.why_emptied(bool(self._backup))):
             return REFUSED + why
+        if self.awaits_restore and self._has_peers:
+            return self._refusal_as_member()
         if self._backup is None:
             return REFUSED + 'this server has to be restarted' if self.awaits_restore else ''
         if self._is_held:
@@ -156,6 +192,15 @@ class Admission:
         if self.awaits_restore and self._problem:
             return self._text(UNREADABLE)
         return self._text(LOOKING) if self.is_undecided else ''
+
+    def _refusal_as_member(self) -> str:
+        if not self.refusal_of_group:
+            return ASKING
+        if self.place is PlaceState.TAKEN:
+            return self._text(AWAITED_BY_ALL)
+        if self.place is PlaceState.UNREADABLE:
+            return self._text(UNREADABLE)
+        return REFUSED + self.refusal_of_group
 
     def problem(self) -> str:
         """Return why the site is not being backed up, or ''."""

@@ -93,6 +93,7 @@ class BackupJob:
 
     # -- as the writer ----------------------------------------------------------------------------
     def _write(self, site: BackupPlace, record: Record) -> None:
+        self._candidacy.report_directory(record)
         self._heartbeat = Heartbeat(site.writer, record, on_superseded=self._interrupt,
                                     on_beat=self._has_beaten)
         with self._heartbeat:

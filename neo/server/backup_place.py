@@ -1,5 +1,6 @@
 """The backup of a neoserver's site: whose it is, and how another cluster takes it over."""
 import os
+import time
 from collections.abc import Callable, Mapping
 from contextlib import closing, suppress
 
@@ -18,11 +19,14 @@ from ..restoring.recovery import NO_CLUSTER
 from .admission import STAGING
 from .right_to_write import Record, silence_left
 from .volume import Volume, is_unmounted_backup
-from .writer import Superseded, Writer, age_of
+from .writer import POLL, Superseded, Writer, age_of
 
 FAILURES = *NO_CLUSTER, MigrationError, POSError, TransientError, OSError, ValueError
 IN_USE = ('another server is still writing the backup in %s, so this one must not continue it. If'
           ' the site has moved here, stop the other server first. For a staging copy, ' + STAGING)
+CUT_OFF = ('the cluster is still writing the backup in %s, so it is running somewhere, and this'
+           ' server is only cut off from it. Repair the network, or stop those servers for good'
+           ' and repeat this command')
 
 
 class InUse(BackupError):
@@ -79,6 +83,22 @@ class BackupPlace:
             return record
         self.check_unchanged(record)
         return self.writer.read()       # the server of this volume has taken over meanwhile
+
+    def check_silent(self, say: Callable[[str], None]) -> None:
+        """Raise InUse if this very cluster is still writing, although this member sees it down.
+        Only a running cluster changes the token."""
+        record = self.writer.read()
+        seconds = silence_left(age_of(record)) if record else 0
+        if not (record and seconds):
+            return
+        say('checking for %d s that no server of this cluster is still writing to %s'
+            % (seconds, self.place))
+        until = time.monotonic() + seconds
+        while time.monotonic() < until:
+            time.sleep(POLL)
+            found = self.writer.read()
+            if found is None or found.token != record.token:
+                raise InUse(CUT_OFF % self.place)
 
     def check_unchanged(self, seen: Record | None) -> None:
         """Raise InUse if another cluster has written since `check_unused`."""

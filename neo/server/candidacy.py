@@ -135,11 +135,18 @@ class Candidacy:
         is_unknown = facts.data is Data.UNKNOWN and verdict is not Verdict.OUTDATED
         if verdict is Verdict.UNDECIDED or is_unknown:
             return
+        if verdict in WITH_RIGHT and facts.record:
+            self.report_directory(facts.record)
         if verdict in WITH_RIGHT:
             self._channel.send(verdict=verdict.name, is_free=facts.data is Data.NO_SITE,
                                has_site=not facts.is_new)
         else:
             self._channel.send(verdict=verdict.name, problem='')
+
+    def report_directory(self, record: Record) -> None:
+        """Members compare this: equal paths may be different disks."""
+        if not self._site.backups.is_bucket:
+            self._channel.send(directory=record.site)
 
     def _wait(self, facts: Facts, decision: Decision, key: str) -> None:
         record = facts.record

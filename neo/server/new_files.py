@@ -8,6 +8,7 @@ from ..protocol.limits import FREE_SPACE_RESERVE
 from ..protocol.types import BlobSettings, DiskUse, Room
 from ..restoring import room
 from ..storage.engine.sqlite.sqlite_pricing import PRICING
+from .settings import REPLICAS
 
 DAMAGED = 'the database is damaged'
 
@@ -39,6 +40,14 @@ class Findings:
         return None
 
     @property
+    def concerns_all(self) -> bool:
+        """Whether the reason to replace the files holds for a running cluster of several members.
+        A fault of one volume does not."""
+        if self.is_failing or self.awaits is not None:
+            return False
+        return self.has_data and self.is_foreign or self.is_restoring and self.was_continued
+
+    @property
     def may_delete(self) -> bool:
         """A storage also exits for lack of memory, and no backup has the data of a stranger."""
         return self.is_damaged and not self.is_foreign
@@ -51,11 +60,14 @@ class Findings:
 
 class Disks(NamedTuple):
     """The file systems of the volume and of the backup, if they are known.  So many bytes of the
-    first are in the `files` of the nodes, including the `reserve` that a storage keeps free."""
+    first are in the `files` of the nodes, including the `reserve` that a storage keeps free.  Of
+    several `servers`, this is the one with the least room."""
     volume: room.Disk | None
     backup: room.Disk | None
     files: int
     reserve: int
+    storage: str = 'S1'
+    servers: int = 1
 
 
 class Fit(NamedTuple):
@@ -69,7 +81,7 @@ def fit(size: Size, blobs: BlobSettings, disks: Disks, findings: Findings) -> Fi
     kept = _fit(size, blobs, disks, keeps_files=True)
     if kept.shortage is None:
         return kept
-    if findings.may_delete:
+    if findings.may_delete and disks.servers == 1:
         deleted = _fit(size, blobs, disks, keeps_files=False)
         # Where deleting them does not help for certain, the files are worth more than the margin.
         if deleted.shortage is None or not kept.is_possible:
@@ -86,9 +98,12 @@ def _fit(size: Size, blobs: BlobSettings, disks: Disks, keeps_files: bool) -> Fi
     if backup:                          # it counts only if it is on the same disk
         backup = backup._replace(free=backup.free + freed)
     free = max(0, volume.free + freed - FREE_SPACE_RESERVE)
-    rooms = [Room('S1', free, DiskUse(volume.size, free, 0, 0, PRICING, volume.id))]
+    copies = min(REPLICAS + 1, disks.servers)
+    rooms = [Room(disks.storage, free, DiskUse(volume.size, free, 0, 0, PRICING, volume.id),
+                  cells=copies, partitions=disks.servers)]
     in_bucket = bool(blobs.current)
     shortage = room.shortage(rooms, size, erases=True, blobs_in_bucket=in_bucket, disk=backup,
                              new_backup=True, above=blobs.above)
-    is_hopeless = room.is_hopeless(rooms, size, blobs_in_bucket=in_bucket)
+    for_one_copy = [rooms[0]._replace(size=free * disks.servers // copies)]
+    is_hopeless = room.is_hopeless(for_one_copy, size, blobs_in_bucket=in_bucket)
     return Fit(not is_hopeless, keeps_files, shortage)

@@ -3,10 +3,12 @@ from collections.abc import Callable
 from typing import Any
 
 from ..admin.node import Admin
-from ..cluster.monitoring.problems import SERVER, replaced
+from ..admin.own_server import OwnServer
+from ..cluster.monitoring.problems import GROWTH, SERVER, replaced
 from ..local.control import Message
 from ..local.forked import Channel
 from ..master.node import Master
+from ..protocol.types import Address, ServerState
 from ..runtime.daemon.loop import Loop
 from ..runtime.driver import IN
 
@@ -38,6 +40,24 @@ def attach_to_master(master: Master, loop: Loop, channel: Channel) -> None:
 def attach_to_admin(admin: Admin, loop: Loop, channel: Channel) -> None:
     def apply(message: Message) -> None:
         found = [SERVER.problem(text=text) for text in message['problems']]
-        admin.problems = replaced(admin.problems, SERVER, found)
-        admin.tell_condition()
+        delays = [GROWTH.problem(text=message['growth'])] if message['growth'] else []
+        problems = replaced(replaced(admin.problems, SERVER, found), GROWTH, delays)
+        if problems != admin.problems:
+            admin.problems = problems
+            admin.tell_condition()
+        server.state = _decoded(message['state'])
+        server.why_down = message['why_down']
+    server = admin.server = OwnServer(lambda order: channel.send(order=order))
     _follow(admin, loop, channel, apply)
+
+
+def encoded(state: ServerState) -> Message:
+    """Return it with only such values as a channel can carry."""
+    cluster_id = None if state.cluster_id is None else state.cluster_id.hex()
+    return {**state._asdict(), 'cluster_id': cluster_id}
+
+
+def _decoded(fields: Message) -> ServerState:
+    cluster_id = fields['cluster_id'] and bytes.fromhex(fields['cluster_id'])
+    masters = tuple(Address(*address) for address in fields['masters'])
+    return ServerState(**fields)._replace(masters=masters, cluster_id=cluster_id)

@@ -11,6 +11,7 @@ from ..restoring.catalog import Point, title
 from ..restoring.copier import Copier
 from ..restoring.procedure import Unchanged
 from ..restoring.resolve import Request
+from .all_volumes import AllVolumes
 from .new_files import Disks, Findings, Fit, fit
 from .volume import Volume
 
@@ -25,9 +26,11 @@ class Replacement(NamedTuple):
 
 
 class Planner:
-    """`place` is that of the site's backup."""
+    """`place` is that of the site's backup.  `all_volumes` is None for a lone server."""
 
-    def __init__(self, copier: Copier, volume: Volume, place: str) -> None:
+    def __init__(self, copier: Copier, volume: Volume, place: str,
+                 all_volumes: AllVolumes | None = None) -> None:
+        self._all_volumes = all_volumes
         self._copier = copier
         self._volume = volume
         self._place = place
@@ -56,6 +59,8 @@ class Planner:
 
     def _action(self, point: Point, found: Fit) -> str:
         fate = 'set aside in %s' % self._volume.path
+        if self._all_volumes:
+            fate = 'set aside on the volume of each server'
         if not found.keeps_files:
             fate = 'DELETED, because the disk has no room to keep them'
         wanted = title(point.name)
@@ -70,10 +75,14 @@ class Planner:
         else:
             size = verification.state_size(point.branch, point.tid)
         directory = self._copier.backups.directory(point.backup.location)
+        return fit(size, blob_prefix.settings_in(directory, point.branch), self._disks(), findings)
+
+    def _disks(self) -> Disks:
+        if self._all_volumes:
+            return self._all_volumes.disks()
         volume = self._volume
-        disks = Disks(room.backup_disk(str(volume.path)), room.backup_disk(self._place),
-                      volume.size_of_files(), volume.size_of_reserve())
-        return fit(size, blob_prefix.settings_in(directory, point.branch), disks, findings)
+        return Disks(room.backup_disk(str(volume.path)), room.backup_disk(self._place),
+                     volume.size_of_files(), volume.size_of_reserve())
 
     def _no_room(self, point: Point, findings: Findings, found: Fit) -> Unchanged:
         advice = FREE_SPACE

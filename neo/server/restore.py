@@ -34,8 +34,11 @@ from ..restoring.procedure import Plan, Unchanged
 from ..restoring.recovery import NO_CLUSTER
 from ..restoring.resolve import Offer
 from .admission import REFRESH, with_file
+from .all_volumes import AllVolumes
 from .backup_place import FAILURES, BackupPlace
 from .lookout import Lookout
+from .group import FULL
+from .members import Members
 from .memory import release_free_memory
 from .new_files import DAMAGED, Findings
 from .own_cluster import OwnCluster
@@ -53,6 +56,9 @@ TAKEOVER = ('this server would continue the backup in %s, which another volume h
 ORPHAN = "If its terminal is gone, end it with `sh -c 'kill %d'`, and repeat this command"
 GROWN = ('this cluster has other machines, whose copies a restore must not ignore: see "Emergencies'
          ' on several machines" in docs/growing.md')
+DELETED = 'the earlier files were deleted, because the disk had no room to keep them'
+ELSEWHERE = ('this server has no backup. Run this command on the server that has it, or give all'
+             ' servers the same bucket')
 SEE_LOG = 'The log of the server says why. Remove that cause, and repeat this command'
 
 
@@ -62,7 +68,7 @@ def run(options: Namespace, directory: str) -> None:
           locked(options.file, 'another restore is running', ORPHAN)):
         facts = server.ask(control.DESCRIBE)
         if facts['place'] is None:
-            raise UsageError(NO_BACKUP)
+            raise UsageError(ELSEWHERE if facts.get('peers') else NO_BACKUP)
         os.environ.update(facts['environment'])
         options.url = facts['place']
         options.encryption_key = facts['key_file']
@@ -82,13 +88,17 @@ class ServerRestore(RestoreDialog):
         self._pause = Pause(server, backup, 'neoctl restore')
         self._backup = backup
         self._cluster = OwnCluster(directory)
-        self._planner = Planner(self._copier, self._volume, backup.place)
+        facts = server.ask(control.DESCRIBE)
+        self._all_volumes = None
+        if facts.get('peers'):
+            peers = [(host, port) for host, port in facts['peers']]
+            self._all_volumes = AllVolumes(Members(directory, tuple(facts['own']), peers))
+        self._planner = Planner(self._copier, self._volume, backup.place, self._all_volumes)
         self._record: Record | None = None      # as it was when no other server was writing
         self._is_own = False
         self._was_damaged = False               # when the present attempt began
         self._has_met_damage = False            # a storage may report that only for a moment
         self._has_consent = self._is_restored = self._has_new_files = False
-        facts = server.ask(control.DESCRIBE)
         self._neoctl = facts['neoctl']
         self._has_lost_backup = bool(facts.get('has_lost_backup'))
 
@@ -104,6 +114,9 @@ class ServerRestore(RestoreDialog):
         return with_file(super().restoring(location, branch, tid, state_only), self._neoctl)
 
     def run(self) -> None:
+        if self._all_volumes and self._volume.awaits_restore:
+            if why := self._all_volumes.why_incomplete():
+                raise UsageError(why)
         if not separate_clusters(self._backup.backups, self.show, self._options.dry_run,
                                  self._pause.held):
             return
@@ -121,6 +134,8 @@ class ServerRestore(RestoreDialog):
             self._preview(findings)
             return
         if self._replaces_files(findings):
+            if self._all_volumes and self._is_own and not findings.concerns_all:
+                self._backup.check_silent(self.show)
             self._onto_new_files(self._agree(findings))
         else:
             self._onto_present_files()
@@ -128,6 +143,8 @@ class ServerRestore(RestoreDialog):
             if changed := self._cluster.set_keep_history(period, is_restored=True):
                 self.show(changed)
         self._server.ask(control.ADMIT)
+        if self._all_volumes and (refusal := self._cluster.wait_admitting(START)):
+            raise UsageError('the site is restored, but ' + refusal)
 
     def _has_backup_returned(self) -> bool:
         """The server takes up to a minute to see files that were fetched for this restore."""
@@ -171,6 +188,8 @@ class ServerRestore(RestoreDialog):
         return bool(self._server.ask(control.DESCRIBE)['is_failing'])
 
     def _first_findings(self) -> Findings:
+        if self._all_volumes:
+            return self._first_findings_of_all(self._all_volumes)
         description = self._cluster.wait_running(START, self._is_failing)
         findings = self._findings(description)
         if description or findings.is_failing:
@@ -179,6 +198,15 @@ class ServerRestore(RestoreDialog):
         if found.state != ClusterState.RECOVERING or found.primary is None:
             raise UsageError('the cluster is not running: %s' % (found.reason or 'try again'))
         return replace(findings, awaits=found.reason)
+
+    def _first_findings_of_all(self, all_volumes: AllVolumes) -> Findings:
+        description = self._cluster.wait_running(START, all_volumes.is_lost)
+        findings = self._findings(description)
+        if description is None:
+            return replace(findings, awaits=all_volumes.why_down())
+        if self._volume.is_growing and self._volume.awaits_restore:
+            return replace(findings, awaits='this server has created a cluster of its own')
+        return findings
 
     def _findings(self, description: DescribeCluster.Answer | None) -> Findings:
         is_damaged = self._volume.is_damaged or self._has_met_damage
@@ -212,14 +240,15 @@ class ServerRestore(RestoreDialog):
 
     def _obstacle(self, findings: Findings) -> str | None:
         """Return why the files have to stay where they are."""
+        if self._all_volumes:
+            return self._all_volumes.obstacle(may_be_running=findings.concerns_all)
         description = None
         with suppress(*NO_CLUSTER):
             description = self._admin.describe()
         if not self._server.ask(control.DESCRIBE)['is_alone'] or _has_other_nodes(description):
             return GROWN
         if self._volume.is_full and not findings.is_damaged:
-            return ('the disk of %s is full, so the files may well be intact. First free some space'
-                    ' there, or enlarge it' % self._directory)
+            return FULL % self._directory
         try:
             self._volume.check_movable()
         except UsageError as error:
@@ -431,16 +460,25 @@ class ServerRestore(RestoreDialog):
 
     def _onto_new_files(self, replacement: Replacement, can_return: bool = True) -> None:
         """From here on, no refusal may claim that nothing was changed."""
-        if replacement.keeps_files:
-            aside = Path(self._server.ask(control.SET_ASIDE)['directory'])
+        whereabouts = []
+
+        def note(host: str, aside: Path) -> None:
             where = 'the earlier files are in %s' % aside
+            if host:
+                where = 'on the server %s, %s' % (host, where)
             if can_return:
                 where += '. They may have commits that the backup lacks. ' + how_to_return(aside)
+            whereabouts.append(where)
             self.show(where + '. Delete them once you have checked the site')
+
+        if self._all_volumes:
+            self._all_volumes.replace(note)
+        elif replacement.keeps_files:
+            note('', Path(self._server.ask(control.SET_ASIDE)['directory']))
         else:
             self._server.ask(control.DISCARD)
-            where = 'the earlier files were deleted, because the disk had no room to keep them'
-            self.show(where)
+            whereabouts.append(DELETED)
+            self.show(DELETED)
         self._has_new_files = True
         self._has_consent = False
         try:
@@ -448,7 +486,8 @@ class ServerRestore(RestoreDialog):
                 raise GaveUp('the new cluster is not running')
             self._restore_and_claim(self._new_attempt(replacement.point))
         except FAILURES as error:
-            self.show(where)
+            for where in whereabouts:
+                self.show(where)
             if isinstance(error, (GaveUp, Unchanged)):
                 raise self._unfinished(error) from error
             raise

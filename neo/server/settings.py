@@ -2,7 +2,7 @@
 import os
 import re
 from argparse import Namespace
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 from urllib.parse import quote
@@ -26,6 +26,7 @@ from .volume import CONTAINER_BACKUP
 
 KEEP = '30d'
 BACKUP_MAX_AGE = '15min'
+REPLICAS = 1                    # a site on several servers has two copies
 # SQLite's own cache, in the storage and in its reader.  The kernel caches the file anyway, and
 # gives that memory back when the container needs it.
 CACHE_KIB = 8192
@@ -70,8 +71,8 @@ OPTIONS = [
            default='port %d in the image, on all addresses with --advertise' % MASTER_PORT),
     Option('advertise', None, advertisable, 'name by which applications reach this server, such as'
            ' that of its service. Needs --secret-file, TLS or --insecure', 'HOST'),
-    Option('masters', 'm', daemons.line, 'masters of the cluster to join, or all masters once it'
-           ' has grown', '"HOST:PORT …"', default='only its own'),
+    Option('masters', 'm', daemons.line, 'all servers of the site, including this one. They form a'
+           ' cluster with two copies', '"HOST[:PORT] …"', default='only its own'),
     Option('keep-history', None, history_period, 'set this policy at each start, and after a'
            ' restore', POLICIES[KEEP_HISTORY].syntax, default='leave it as it is'),
     Option('backup', None, backup_place, 'directory or `s3://BUCKET/PREFIX` of the continuous'
@@ -109,7 +110,23 @@ class Settings:
     @property
     def is_alone(self) -> bool:
         """Otherwise its cluster has grown, or it is to join that of other servers."""
-        return self.masters == ((self.host, self.bind[1]),)
+        return self.masters == (self.own,)
+
+    @property
+    def own(self) -> Address:
+        """The address by which others reach the master."""
+        return self.host, self.bind[1]
+
+    @property
+    def peers(self) -> list[Address]:
+        """The other members.  A server that is not listed has none, and waits to be added."""
+        if self.own not in self.masters:
+            return []
+        return [address for address in self.masters if address != self.own]
+
+    def alone(self) -> 'Settings':
+        """Return the settings with which the nodes run until the other members are added."""
+        return replace(self, masters=(self.own,))
 
     def bound(self, distance: int) -> Address:
         host, port = self.bind
@@ -151,8 +168,11 @@ class Settings:
         if daemon == MASTER:
             values = {'bind': readable(self.bind),
                       'state': os.path.join(self.directory, volume.STATE)}
-            if self.is_alone:
-                values['autostart'] = '1'
+            # Both apply only to a new cluster, which needs all of the listed masters.
+            if self.own in self.masters:
+                values['autostart'] = str(len(self.masters))
+            if self.peers:
+                values['replicas'] = str(REPLICAS)
             return values
         if daemon == STORAGE:
             path = quote(os.path.join(self.directory, volume.DATABASE))

@@ -19,7 +19,10 @@ from ..local import control
 from ..local.forked import Main
 from ..local.keeper import ALL_STOP, how
 from ..local.schedule import next_run
-from .admission import Admission, with_file
+from ..protocol.types import ServerOrder
+from .admission import ADMITTED, Admission, with_file
+from .group import Group
+from .notices import encoded
 from .programs import HUNG, Node, Program
 from .requests import Caller, Listener
 from .settings import Settings
@@ -35,7 +38,9 @@ CHECK_AT = 'Sun 05:00'
 USAGE_STATUS = 2
 STOP_SIGNALS = signal.SIGTERM, signal.SIGINT, signal.SIGQUIT
 FAILING = ('%s exits again and again, most recently %s: the log says why. If its files are'
-           ' damaged, run `neoctl restore --in-place`, which sets them aside')
+           ' damaged, %s')
+RESTORE = 'run `neoctl restore --in-place`, which sets them aside'
+REPLACE = 'give this server an empty volume: it gets its copies from the others'
 FULL = '%s cannot run, because the disk of %s is full: free some space there, or enlarge it'
 PAUSED = 'the backup is paused while `%s` is running'
 NO_STATE = (STATE + ' is missing. If the cluster waits for its master, and that file is lost, run'
@@ -51,6 +56,7 @@ class Mains(NamedTuple):
     check: Main                 # of the backup
     keep_history: Main          # sets that policy
     accept: Main                # takes the backup over, and reports a `result`
+    members: Main               # watches the other members
 
 
 class Supervisor:
@@ -67,6 +73,7 @@ class Supervisor:
             self._neoctl += ' -f ' + shlex.quote(str(volume.path / control.CONF))
         self._listener = Listener(settings.directory)
         self._admission = Admission(settings, volume, self._now)
+        self._group = Group(settings, volume, self._admission)
 
         self._master = Node('neomaster', mains.master)
         self._storage = Node('neostorage', mains.storage)
@@ -76,7 +83,8 @@ class Supervisor:
         self._check = Program('neobackup-check', mains.check)
         self._keep_history = Program('keep-history', mains.keep_history)
         self._accept = Program('accept-data', mains.accept)
-        self._jobs = self._backup, self._check, self._keep_history, self._accept
+        self._members = Program('members', mains.members)
+        self._jobs = self._backup, self._check, self._keep_history, self._accept, self._members
         self._check_at = next_run(volume.last_check(), CHECK_AT)
 
         self._status: int | None = None         # for the exit, once it is stopping
@@ -85,7 +93,8 @@ class Supervisor:
         # The commands that are waiting for something, or holding the backup.
         self._pausing: Caller | None = None
         self._is_paused = False
-        self._setting_aside: Caller | None = None
+        # What is to be done with the files' directory once they are set aside, or with the error.
+        self._setting_aside: Callable[..., None] | None = None
         self._keeps_files = True                # that it sets aside
         self._accepting: Caller | None = None
 
@@ -103,7 +112,8 @@ class Supervisor:
             elif self._stop_in_order():
                 self._log(INFO, 'stopped')
                 return self._status
-            sockets = [waker, *self._listener.sockets, *self._backup.sockets]
+            sockets = [waker, *self._listener.sockets, *self._backup.sockets,
+                       *self._members.sockets, *self._admin.sockets]
             select.select(sockets, [], [], QUIET_TICK if self._is_quiet() else TICK)
             with suppress(BlockingIOError):
                 waker.recv(256)
@@ -146,8 +156,10 @@ class Supervisor:
         self._log(INFO, 'for the status, run: %s print summary' % self._neoctl)
         if self._volume.has_database and not (self._volume.path / STATE).exists():
             self._log(WARNING, with_file(NO_STATE, self._neoctl))
-        if not settings.is_alone:
-            self._log(INFO, 'it creates no cluster, because NEO_MASTERS names other servers')
+        if self._volume.is_growing:
+            self._log(INFO, 'NEO_MASTERS has changed: the other servers are added once all answer')
+        elif settings.own not in settings.masters:
+            self._log(INFO, 'it creates no cluster, because NEO_MASTERS names only other servers')
         if control.is_container():
             if is_loopback(settings.host):
                 self._log(WARNING, 'other containers cannot connect: set NEO_ADVERTISE to the name'
@@ -171,8 +183,20 @@ class Supervisor:
     def _read_reports(self) -> None:
         try:
             self._admission.report(self._backup.received())
+            if not self._members.is_stopping:           # it has seen the files of before
+                self._follow_group(self._members.received())
         except OSError as error:
             self._admission.report({'problem': 'the volume cannot be changed: %s' % error})
+
+    def _follow_group(self, message: control.Message) -> None:
+        self._group.report(message)
+        if message and self._admission.awaits_restore and not self._is_busy:
+            if self._group.standing.has_site:
+                self._admit()
+            elif self._group.standing.gives_way and self._group.check_movable():
+                self._log(WARNING, 'the other servers have the site, so this one leaves the empty'
+                          ' cluster that it has created')
+                self._begin_setting_aside(self._join_site)
 
     def _reap(self) -> None:
         """As process 1, this also reaps orphans."""
@@ -229,9 +253,21 @@ class Supervisor:
             program.exited(1, self._now, is_failure=True)
 
     def _keep_running(self) -> None:
+        self._obey(self._admin.received().get('order'))
         if self._setting_aside:
             self._continue_setting_aside(self._setting_aside)
             return
+        self._follow_pause()
+        if self._group.is_held:
+            self._stop_in_order(spared=(self._admin, self._members))
+            self._start_if_due(self._admin)
+        else:
+            self._keep_serving()
+        if self._settings.peers and self._admin.is_ready:
+            self._start_if_due(self._members)
+        self._publish()
+
+    def _keep_serving(self) -> None:
         self._start_if_due(self._master)
         # The others would warn that they find no master, and pause.
         if self._master.is_ready or self._master.failures or self._now - self._began > STARTING:
@@ -246,23 +282,22 @@ class Supervisor:
             self._start_if_due(self._keep_history)
         if self._settings.backup:
             self._keep_backing_up()
-        self._publish()
 
-    def _keep_backing_up(self) -> None:
+    def _follow_pause(self) -> None:
         if self._pausing and self._pausing.is_closed:
             self._end_pause()
-        if self._pausing and not self._is_paused:
-            if not self._stop(self._backup, self._check):
-                return
+        if self._pausing and not self._is_paused and self._stop(self._backup, self._check):
             self._is_paused = True
             self._pausing.answer()
+
+    def _keep_backing_up(self) -> None:
         if self._accepting and self._accepting.is_closed:
             self._stop(self._accept)
         if self._accepting and not self._accept.pid:
             if not self._stop(self._backup, self._check):
                 return
             self._start_if_due(self._accept)
-        if self._accepting or self._pausing:
+        if self._accepting or self._pausing or not self._group.has_joined:
             return
         admission = self._admission
         self._start_if_due(self._backup)
@@ -282,15 +317,19 @@ class Supervisor:
             program.stop(self._now + (NODE_STOP if isinstance(program, Node) else BACKUP_STOP))
         return not any(program.pid for program in programs)
 
-    def _stop_in_order(self) -> bool:
+    def _stop_in_order(self, spared: tuple[Program, ...] = ()) -> bool:
         """The backup goes first, so that it can save the last commits.  The storage goes last, so
         that the master can finish those that are under way."""
-        return (self._stop(*self._jobs) and self._stop(self._admin, self._master)
-                and self._stop(self._storage))
+        steps = self._jobs, (self._admin, self._master), (self._storage,)
+        return all(self._stop(*[program for program in step if program not in spared])
+                   for step in steps)
 
     # -- the status -------------------------------------------------------------------------------
     def _problems(self) -> list[str]:
+        if self._group.is_held:
+            return [with_file(text, self._neoctl) for text in self._group.standing.problems]
         found = [self._why_failing(node) for node in self._nodes if node.is_failing(self._now)]
+        found += self._group.standing.problems
         has_own_schedule = not self._settings.backup and os.environ.get('NEO_BACKUP_MAX_AGE')
         if not has_own_schedule:
             found.append(self._admission.problem())
@@ -301,15 +340,21 @@ class Supervisor:
     def _why_failing(self, node: Node) -> str:
         if self._volume.is_full:
             return FULL % (node.name, self._settings.directory)
-        return FAILING % (node.name, how(node.status or 0))
+        advice = REPLACE if self._settings.peers else RESTORE
+        return FAILING % (node.name, how(node.status or 0), advice)
 
     def _publish(self) -> None:
         refusal = with_file(self._admission.refusal(), self._neoctl)
         problems = self._problems()
         self._tell(self._master, refusal=refusal)
-        self._tell(self._admin, problems=problems)
-        lines = list(problems)
-        if refusal and not self._admission.is_undecided:
+        group = self._group
+        why_down = with_file(group.standing.why_down, self._neoctl)
+        if group.set_aside:
+            why_down = refusal
+        self._tell(self._admin, problems=problems, growth=group.growth, why_down=why_down,
+                   state=encoded(group.state(self._is_busy)))
+        lines = [*dict.fromkeys(filter(None, (*problems, group.growth, why_down)))]
+        if refusal and refusal not in lines and not self._admission.is_undecided:
             lines.append(refusal)
         for line in lines:
             if line not in self._logged:
@@ -344,6 +389,10 @@ class Supervisor:
         except (UsageError, OSError) as error:
             caller.answer(error=str(error))
 
+    @property
+    def _is_busy(self) -> bool:
+        return bool(self._pausing or self._setting_aside or self._accepting)
+
     def _description(self) -> control.Message:
         backup = self._settings.backup
         return {'place': backup and backup.place, 'key_file': backup and backup.key_file,
@@ -351,8 +400,9 @@ class Supervisor:
                 'environment': {name: value for name, value in os.environ.items()
                                 if name.startswith('AWS_')},
                 'keep_history': self._settings.keep_history, 'neoctl': self._neoctl,
-                'is_busy': bool(self._pausing or self._setting_aside or self._accepting),
+                'is_busy': self._is_busy,
                 'is_alone': self._settings.is_alone,
+                'own': self._settings.own, 'peers': self._settings.peers,
                 'why_emptied': with_file(self._volume.why_emptied(bool(backup)), self._neoctl),
                 'is_failing': any(node.is_failing(self._now)
                                   for node in (self._master, self._storage)),
@@ -363,9 +413,12 @@ class Supervisor:
         is_restoring = self._pausing not in (None, caller) or self._setting_aside
         if self._accepting or is_restoring:
             raise UsageError(control.BUSY)
-        if self._settings.backup is None:
+        if self._settings.backup is None and request == control.ACCEPT and self._settings.peers:
+            self._admit()
+            caller.answer(result=ADMITTED, is_backed_up=True)
+        elif self._settings.backup is None:
             raise UsageError('this server has no backup')
-        if request == control.PAUSE and self._is_paused:
+        elif request == control.PAUSE and self._is_paused:
             caller.answer()
         elif request == control.PAUSE:
             self._pausing = caller
@@ -374,8 +427,7 @@ class Supervisor:
             caller.answer()
         elif request in (control.SET_ASIDE, control.DISCARD):
             self._volume.check_movable()
-            self._keeps_files = request == control.SET_ASIDE
-            self._setting_aside = caller
+            self._begin_setting_aside(caller.answer, keeps_files=request == control.SET_ASIDE)
         elif request == control.ADMIT:
             self._admit()
             caller.answer()
@@ -387,20 +439,42 @@ class Supervisor:
 
     def _admit(self) -> None:
         if self._admission.needs_decision:
-            self._log(INFO, 'applications are admitted')
+            self._log(INFO, ADMITTED)
         self._admission.admit()
         # The next job looks at the backup again, at once.
         self._stop(self._backup)
         self._backup.due = 0
 
-    def _continue_setting_aside(self, caller: Caller) -> None:
+    def _obey(self, order: int | None) -> None:
+        """The order of a restore on any member, which repeats it until the state shows it."""
+        group = self._group
+        if order == ServerOrder.BEGIN:
+            group.set_aside = ''
+        elif order == ServerOrder.SET_ASIDE and not (self._setting_aside or group.set_aside):
+            if group.check_movable():
+                self._begin_setting_aside(self._hold)
+
+    def _hold(self, directory: str = '', error: str = '') -> None:
+        self._group.set_aside = directory
+        self._group.why_unmovable = error
+
+    def _join_site(self, directory: str = '', error: str = '') -> None:
+        if directory:
+            with suppress(OSError):     # then only the advice is wrong, until it has joined
+                self._volume.forget_set_aside()
+
+    def _begin_setting_aside(self, then: Callable[..., None], keeps_files: bool = True) -> None:
+        self._setting_aside = then
+        self._keeps_files = keeps_files
+
+    def _continue_setting_aside(self, then: Callable[..., None]) -> None:
         if not self._stop_in_order():
             return
         self._setting_aside = None
         try:
             directory = self._volume.set_aside(self._keeps_files)
         except OSError as error:
-            caller.answer(error='cannot set the files aside: %s' % error)
+            then(error='cannot set the files aside: %s' % error)
             if self._volume.is_being_set_aside:         # half of them must not be served
                 self._log(ERROR, 'cannot set the files aside: %s' % error)
                 self._begin_stop(1)
@@ -408,10 +482,11 @@ class Supervisor:
         outcome = 'set aside in ' + directory if directory else 'deleted'
         self._log(WARNING, 'the files of the nodes were ' + outcome)
         self._admission.begin_again()
+        self._group.begin_again()
         for node in self._nodes:
             node.failures = 0
             node.due = 0
-        caller.answer(directory=directory)
+        then(directory=directory)
 
     def _finish_accepting(self, message: control.Message) -> None:
         assert self._accepting is not None

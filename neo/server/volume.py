@@ -9,11 +9,14 @@ import time
 from contextlib import suppress
 from datetime import datetime
 from pathlib import Path
+from typing import cast
 
 from ..configuration.conf_syntax import UsageError
 from ..disk import fsync_path, make_directories, open_as_owner, replace_file
 from ..local.control import CONF, is_container
+from ..master.leading.state import State, StateError, Store
 from ..protocol.limits import MiB
+from ..runtime.daemon.statefile import SavedState
 from ..storage import engine
 from ..storage.engine.interface import EngineError
 
@@ -29,6 +32,7 @@ PUT_BACK = 'put-back'           # the same, which an operator has renamed, to re
 RETURNING = 'putting-back'      # the same, once the files that it replaces are out of the way
 # A file: the site is not new, whatever its backup has.  It names the directory of the site's files.
 WAS_SET_ASIDE = 'was-set-aside'
+GROWING = 'growing'             # an empty file: this server is to add the other members
 DAMAGED = DATABASE + '.damaged'         # an empty file, which moves with the database
 LAST_CHECK = 'last-backup-check'        # an empty file, for its time
 UNCHECKED = 'admitted-unchecked'        # another: since then it has served without its backup
@@ -192,6 +196,42 @@ class Volume:
                 (self.path / name).unlink()
                 fsync_path(str(self.path))
 
+    def _state(self) -> State | None:
+        """Return what the master has saved, if it belongs to a cluster."""
+        with suppress(OSError, StateError):     # the master reports that
+            saved = SavedState(str(self.path / STATE))
+            if values := saved.load():
+                state = State(cast(Store, saved), values.get('cluster'), b'')
+                return state if state.is_member else None
+        return None
+
+    def cluster_id(self) -> bytes | None:
+        state = self._state()
+        return state.cluster_id if state else None
+
+    @property
+    def is_growing(self) -> bool:
+        return (self.path / GROWING).exists()
+
+    def note_list(self, has_peers: bool) -> None:
+        """Call this before `write_conf`.  Only a change of the list begins a growth: with an
+        unchanged one, a person has removed the other members."""
+        state = self._state()
+        if not (has_peers and state):
+            self.end_growth()
+        elif len(state.in_force.masters) == 1 and self._had_one_master():
+            self._mark(GROWING)
+
+    def _had_one_master(self) -> bool:
+        with suppress(FileNotFoundError):
+            return bool(re.search(r'^masters = \S+$', (self.path / CONF).read_text(), re.MULTILINE))
+        return False
+
+    def end_growth(self) -> None:
+        if self.is_growing:
+            (self.path / GROWING).unlink()
+            fsync_path(str(self.path))
+
     def note_unchecked(self) -> None:
         with suppress(OSError):         # its next start may then wait for a person
             if self.unchecked_since() is None:
@@ -243,6 +283,7 @@ class Volume:
         make_directories(str(self.path / MOVING))
         self._mark(WAS_SET_ASIDE)
         self.await_restore()
+        self.end_growth()
         (self.path / RESERVE).unlink(missing_ok=True)
         _move(self._files_of_nodes(), self.path / MOVING)
         name = self._unused_name() if keeps else DELETING
@@ -251,6 +292,10 @@ class Volume:
             shutil.rmtree(self.path / name)
         self._note_place(name)
         return str(self.path / name) if keeps else ''
+
+    def forget_set_aside(self) -> None:
+        """Those files had no site."""
+        (self.path / WAS_SET_ASIDE).unlink()
 
     def _unused_name(self) -> str:
         name = ASIDE % time.strftime('%Y-%m-%d-%H%M%S', time.gmtime())
@@ -267,6 +312,11 @@ class Volume:
     def _rename(self, old: str, new: str) -> None:
         (self.path / old).rename(self.path / new)
         fsync_path(str(self.path))
+
+    @property
+    def set_aside_command(self) -> str:
+        """The command after which the next start sets the files aside."""
+        return shlex.join(['mkdir', str(self.path / MOVING)])
 
     @property
     def is_being_set_aside(self) -> bool:

@@ -271,7 +271,7 @@ def advice(description: DescribeCluster.Answer) -> list[str]:
     result += ['Repair the machine of %s, which then returns by itself. To keep all copies up to'
                ' date at the cost of speed, run `neoctl set bypass-slow false`.' % id
                for id in bypassed(description)]
-    if should_add_all(found):
+    if should_add_all(found) and not is_growing(description):
         result.append('Run `neoctl add all`, then `neoctl tweak`, to use the new storages.')
     elif found['lacking']:
         result.append('%s to create the missing copies.' % (
@@ -341,6 +341,12 @@ def should_add_all(found: Data) -> bool:
     absent storage may have a database that adding it would erase."""
     spared = found['policies'][REBUILD_AFTER]['figures'].get(IN_RESERVE, ())
     return found['storages_pending'] > len(spared) and not _replacements(found)
+
+
+def is_growing(description: DescribeCluster.Answer) -> bool:
+    """Return whether a neoserver will add the pending storages by itself."""
+    return any(problem.kind == kinds.GROWTH.name
+               for node in description.nodes for problem in node.problems)
 
 
 def is_serving(description: DescribeCluster.Answer) -> bool:

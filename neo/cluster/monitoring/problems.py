@@ -93,6 +93,7 @@ OLD_DATABASE = _declare(Kind(
     ' backups lack those edits. Stop Zope and ZEO, and follow "Zope is back on ZEO" in'
     ' docs/emergencies.md. To end this warning afterwards, rename the file'))
 SERVER = _declare(Kind('server'))       # what a neoserver knows of its backup and its nodes
+GROWTH = _declare(Kind('growth'))       # why a neoserver has not added the other members yet
 
 # Read from the text of an older release.
 OTHER = _declare(Kind('other'))

@@ -95,6 +95,11 @@ class Server:
         assert status in (None, done.returncode), done.stdout
         return done.stdout
 
+    def popen(self, program: str, *arguments: object) -> subprocess.Popen[bytes]:
+        return subprocess.Popen(
+            [*self.wrapper, sys.executable, '-m', 'neo.scripts.' + program, *map(str, arguments)],
+            cwd='/', env=self.environment, stdin=subprocess.DEVNULL, start_new_session=True)
+
     def ctl(self, *arguments: object, status: int | None = 0) -> str:
         return self.run('neoctl', *arguments, status=status)
 
@@ -145,8 +150,11 @@ class Server:
         """Wait until the directory has the last commit."""
         with closing(self.storage(read_only=True)) as storage:
             last = storage.lastTransaction().hex()
+        self.wait_saved(last, deadline)
+
+    def wait_saved(self, tid: str, deadline: float = DEADLINE) -> None:
         place = Path(str(self.variables['BACKUP']))
-        wait_for(lambda: any(place.glob('*-%s.neobackup' % last)), 'the backup', deadline)
+        wait_for(lambda: any(place.glob('*-%s.neobackup' % tid)), 'the backup', deadline)
 
 
 def _reserve_ports(stack: ExitStack) -> int:

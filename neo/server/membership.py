@@ -1,0 +1,231 @@
+"""Where a neoserver stands among the members of its list: one pure function of what they say about
+themselves (docs/design/members.md)."""
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass
+from typing import NamedTuple
+
+from ..cluster.addresses import readable
+from ..protocol.types import PlaceState, ServerState
+
+IN_BACKUP = ('this cluster is new, and the site is in the backup of the server %s. If the volumes'
+             ' are lost, run `neoctl restore --in-place` there. To begin a new site instead, run'
+             ' `neoctl resume --accept-data` there')
+UNKNOWN_BACKUP = ('this cluster is new, and the backup of the server %s, which may have the site,'
+                  ' cannot be read: see the log there')
+UNKNOWN_MEMBER = ('this cluster is new, and a backup may have the site, but %s. To begin a new site'
+                  ' anyway, run `neoctl resume --accept-data`')
+LOST = ('the volumes of %s are empty, so the cluster cannot start. If the earlier volumes are lost,'
+        ' run `neoctl restore --in-place`')
+LEFT_OVER = ('this volume belongs to another cluster than the site on %s, so its master'
+             ' and storage stay stopped. To join that cluster, give this server an empty volume, or'
+             ' set its files aside: run `%s`, and restart the server')
+NOT_ADDED = 'this server is added once %s has the same NEO_MASTERS'
+ONE_COPY = ('the site has only one copy, so the loss of one server stops it. Run `%sneoctl set'
+            ' replicas 1 && neoctl tweak`')
+DIRECTORIES = ('%s back up into different directories, so a restore may miss the latest commits.'
+               ' Give all servers the same bucket, or only one of them a directory')
+
+
+class Member(NamedTuple):
+    """A server that has answered.  Its volume's cluster `is_running`."""
+    host: str
+    state: ServerState
+    is_running: bool = False
+
+
+class Absent(NamedTuple):
+    host: str
+    reason: str
+
+
+@dataclass(frozen=True)
+class Running:
+    """The cluster that the server's admin node sees."""
+    id: bytes
+    has_data: bool = False              # transactions, and no unfinished restore
+    admits: bool = False                # applications
+    primary: str = ''                   # its host
+    copies: int = 1
+    has_pending: bool = False           # storages that wait to be added
+
+
+@dataclass(frozen=True)
+class View:
+    own: Member
+    peers: tuple[Member, ...]
+    absent: tuple[Absent, ...] = ()
+    cluster: Running | None = None
+    is_growing: bool = False            # this server ran alone, and is to add the others
+    has_waited: bool = False            # its cluster has been down for longer than a start takes
+
+    @property
+    def members(self) -> tuple[Member, ...]:
+        return self.own, *self.peers
+
+    @property
+    def own_cluster(self) -> Running | None:
+        """The running cluster, if the volume of this server belongs to it."""
+        is_own = self.cluster is not None and self.cluster.id == self.own.state.cluster_id
+        return self.cluster if is_own else None
+
+    @property
+    def listed(self) -> int:
+        return len(self.members) + len(self.absent)
+
+    @property
+    def strangers(self) -> list[Member]:
+        """The peers that belong to another cluster, which has admitted applications."""
+        return [peer for peer in self.peers if not peer.state.awaits_restore
+                and peer.state.cluster_id not in (None, self.own.state.cluster_id)]
+
+    @property
+    def running_strangers(self) -> list[Member]:
+        return [peer for peer in self.strangers if peer.is_running]
+
+
+class Standing(NamedTuple):
+    has_site: bool = False              # the new volume need not wait for a restore any longer
+    refusal: str = ''                   # why it has to; '' while that is not known yet
+    gives_way: bool = False             # its unused cluster is to be set aside, to join the site
+    is_left_over: bool = False          # its master and storage are to stay stopped
+    why_down: str = ''
+    problems: tuple[str, ...] = ()
+
+
+def standing(view: View, set_aside_command: str) -> Standing:
+    """For example, all three volumes are new, and their masters have created a cluster.  It has the
+    site once all three servers report that their backups have none."""
+    if view.own.state.cluster_id is None:
+        return Standing(why_down=_why_down(view), problems=_as_newcomer(view))
+    if _gives_way(view):
+        return Standing(gives_way=True)
+    if _is_left_over(view):
+        text = LEFT_OVER % (hosts(view.strangers), set_aside_command)
+        return Standing(is_left_over=True, why_down=text, problems=(text,))
+    if not view.own.state.awaits_restore:
+        return Standing(why_down=_why_down(view), problems=_problems(view))
+    if _has_site(view):
+        return Standing(has_site=True)
+    return Standing(refusal=_refusal(view), why_down=_why_down(view))
+
+
+def why_not_together(view: View) -> str:
+    """Return why the listed members cannot act as one, or ''."""
+    for host, reason in view.absent:
+        return 'the server %s does not answer (%s)' % (host, reason)
+    for peer in view.peers:
+        if set(peer.state.masters) != set(view.own.state.masters):
+            return 'the server %s has other NEO_MASTERS (%s)' % (
+                peer.host, ' '.join(map(readable, peer.state.masters)))
+    return ''
+
+
+def why_not_grow(view: View) -> str:
+    """Return why the server that ran alone does not add the others yet, or ''."""
+    for peer in view.peers:
+        if peer.state.cluster_id not in (None, view.own.state.cluster_id):
+            return ('the volume of the server %s belongs to another cluster: give it an empty one'
+                    % peer.host)
+    return why_not_together(view)
+
+
+def has_lost_majority(view: View) -> bool:
+    """Return whether most of the members are back with empty volumes, beside the rest of a
+    cluster."""
+    empty = _those(view.members, lambda state: state.cluster_id is None)
+    return view.listed < 2 * len(empty) and len(empty) < len(view.members)
+
+
+def hosts(members: Iterable[Member]) -> str:
+    return ' and '.join(sorted(member.host for member in members))
+
+
+def _those(members: Iterable[Member], test: Callable[[ServerState], object]) -> list[Member]:
+    return [member for member in members if test(member.state)]
+
+
+# -- a new volume ---------------------------------------------------------------------------------
+def _has_site(view: View) -> bool:
+    own = view.own.state
+    same = _those(view.peers, lambda state: state.cluster_id == own.cluster_id)
+    if own.place == PlaceState.OWN or _those(same, lambda state: not state.awaits_restore):
+        return True
+    cluster = view.own_cluster
+    if cluster is None:
+        return False
+    if cluster.has_data and not view.is_growing:
+        # The others may be older releases, separate daemons, or behind a firewall.
+        if cluster.admits or not view.peers:
+            return True
+    may_have_site = _those(view.members, lambda state: state.place > PlaceState.FREE)
+    is_complete = len(same) == len(view.peers) and not view.absent
+    return is_complete and not may_have_site
+
+
+def _refusal(view: View) -> str:
+    if view.own_cluster is None:
+        return ''
+    if taken := _those(view.members, lambda state: state.place == PlaceState.TAKEN):
+        return IN_BACKUP % taken[0].host
+    if view.absent:
+        return UNKNOWN_MEMBER % why_not_together(view)
+    if unknown := _those(view.members, lambda state: state.place == PlaceState.UNREADABLE):
+        return UNKNOWN_BACKUP % unknown[0].host
+    return ''
+
+
+def _as_newcomer(view: View) -> tuple[str, ...]:
+    for peer in view.running_strangers:
+        if len(peer.state.masters) == 1:
+            return NOT_ADDED % peer.host,
+    return ()
+
+
+# -- two clusters ---------------------------------------------------------------------------------
+def _is_site_elsewhere(view: View) -> bool:
+    """A majority counts even if it cannot tell that it is running: its admin nodes may be connected
+    to the master of this server."""
+    ids = [peer.state.cluster_id for peer in view.strangers]
+    is_majority = any(2 * ids.count(cluster_id) > view.listed for cluster_id in ids)
+    return is_majority or bool(view.running_strangers)
+
+
+def _gives_way(view: View) -> bool:
+    """A server that starts alone on an empty volume creates a cluster, which its backup keeps
+    closed.  So do all members while the volume with the site is missing."""
+    cluster = view.own_cluster
+    is_unused = view.has_waited if cluster is None else not cluster.has_data
+    return view.own.state.awaits_restore and is_unused and _is_site_elsewhere(view)
+
+
+def _is_left_over(view: View) -> bool:
+    own = view.own
+    if own.is_running or view.is_growing or not _is_site_elsewhere(view):
+        return False
+    return not _those(view.peers, lambda state: state.cluster_id == own.state.cluster_id)
+
+
+# -- the status -----------------------------------------------------------------------------------
+def _why_down(view: View) -> str:
+    if view.cluster is not None or not view.has_waited or view.running_strangers:
+        return ''
+    empty = _those(view.members, lambda state: state.cluster_id is None)
+    # The masters may still remember a cluster whose last volume was emptied too.
+    is_all_empty = len(empty) == len(view.members) and not why_not_together(view)
+    if has_lost_majority(view) or is_all_empty:
+        return LOST % hosts(empty)
+    return '' if view.absent else why_not_together(view)
+
+
+def _problems(view: View) -> tuple[str, ...]:
+    """Only the server of the primary reports what concerns the whole site."""
+    cluster = view.own_cluster
+    if cluster is None or cluster.primary != view.own.host or view.is_growing:
+        return ()
+    found = []
+    if cluster.copies == 1:
+        found.append(ONE_COPY % ('neoctl add all && ' if cluster.has_pending else ''))
+    with_directory = _those(view.members, lambda state: state.directory)
+    if len({member.state.directory for member in with_directory}) > 1:
+        found.append(DIRECTORIES % hosts(with_directory))
+    return tuple(found)
