@@ -6,7 +6,7 @@
     <!-- docs/reference/options.md is generated from this file.  Defaults come from Storage(); a key without
          one ends its description with "Default: …" -->
     <key name="master_nodes" datatype=".config.masters" required="yes">
-      <description>Addresses of the masters.</description>
+      <description>Addresses of the masters.  The default port is 10000.</description>
     </key>
     <key name="name" required="yes">
       <description>Cluster name.</description>

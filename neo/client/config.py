@@ -4,7 +4,7 @@ import os
 from ZConfig.datatypes import asBoolean, stock_datatypes
 from ZODB.config import BaseConfig
 
-from ..cluster.addresses import parse_list
+from ..cluster.addresses import parse_masters
 from ..cluster.quotes_and_comments import question, understood
 from .encoding.compression import setting
 from .exception import ClusterRefused
@@ -13,7 +13,7 @@ from .Storage import Storage
 
 def masters(text):
     """As it is, if it makes sense: so that the line of a mistake is told."""
-    return understood(lambda text: parse_list(text) and text, text)
+    return understood(lambda text: parse_masters(text) and text, text)
 
 
 def boolean(text):

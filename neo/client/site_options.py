@@ -2,7 +2,7 @@
 from collections.abc import Iterable
 from typing import Any, NamedTuple
 
-from ..cluster.addresses import parse_list, readable
+from ..cluster.addresses import parse_masters, readable
 from ..protocol import limits
 from ..runtime.security.protection import Protection, ProtectionError, protection
 
@@ -17,7 +17,7 @@ def listed_site(name: str, masters: str | Iterable[str], files: tuple[Any, ...],
                 prefix: str = '') -> Listed:
     """Check the options of one site, whose names begin with `prefix`.  `files` are the arguments of
     `protection`.  Raises ValueError."""
-    addresses = parse_list(masters if isinstance(masters, str) else ' '.join(masters))
+    addresses = parse_masters(masters if isinstance(masters, str) else ' '.join(masters))
     if not (isinstance(name, str) and 0 < len(name) <= limits.MAX_NAME and name.isprintable()):
         raise ValueError('%sname must be the cluster name, 1 to %d printable characters, not %r'
                          % (prefix, limits.MAX_NAME, name))

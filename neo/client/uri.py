@@ -9,7 +9,7 @@ from urllib.parse import parse_qsl, unquote
 
 import ZConfig
 
-from ..cluster.addresses import parse_list
+from ..cluster.addresses import parse_masters
 from .config import boolean
 from .Storage import Storage
 
@@ -52,12 +52,12 @@ def resolve_tls(uri: str) -> tuple[partial[Storage], dict[str, str]]:
 def _masters(text):
     """Colons, commas and brackets may be escaped, as other characters of a URI."""
     try:
-        parse_list(text)
+        parse_masters(text)
     except ValueError:
         if unquote(text) == text:
             raise
         text = unquote(text)
-        parse_list(text)
+        parse_masters(text)
     return text
 
 

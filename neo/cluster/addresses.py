@@ -40,9 +40,18 @@ def parse_list(text, default_port=None):
     return addresses
 
 
+def parse_masters(text: str) -> list[tuple[str, int]]:
+    """Parse a list of masters, in which the usual port is optional.  Raises ValueError."""
+    masters: list[tuple[str, int]] = parse_list(text, MASTER_PORT)
+    for host, port in parse_list(text, -1):
+        if port < 0:                    # such as 10.0.0.1.10000, where the colon is mistyped
+            _check_host(host)
+    return masters
+
+
 def with_master_port(text: str) -> str:
     """Return the list of masters with the usual port wherever it has none.  Raises ValueError."""
-    return ' '.join(map(readable, parse_list(text, MASTER_PORT)))
+    return ' '.join(map(readable, parse_masters(text)))
 
 
 def readable(address):
@@ -82,9 +91,10 @@ def advertisable(text: str) -> str:
                          ' this node' % host)
     if not port:
         raise ValueError('nobody can connect to port 0: omit the port to advertise the bound one')
-    try:
-        ip_address(host)
-    except ValueError:
-        if not _NAME.fullmatch(host):
-            raise ValueError('%r is neither a host name nor an IP address' % host) from None
+    _check_host(host)
     return text
+
+
+def _check_host(host: str) -> None:
+    if not is_address(host) and not _NAME.fullmatch(host):
+        raise ValueError('%r is neither a host name nor an IP address' % host)

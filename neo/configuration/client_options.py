@@ -10,7 +10,7 @@ from argparse import ArgumentParser, Namespace
 from collections.abc import Callable, Iterable
 from typing import Any
 
-from ..cluster.addresses import parse, parse_list, readable
+from ..cluster.addresses import parse, parse_masters, with_master_port
 from ..cluster.formatting import printable
 from ..cluster.quotes_and_comments import plain, understood
 from ..local import control
@@ -34,7 +34,7 @@ def admins(text: str) -> list[tuple[str, int]]:
 
 
 # The keys that say where a cluster is.
-ADDRESSES: Converters = {'masters': parse_list, 'admin': admins}
+ADDRESSES: Converters = {'masters': parse_masters, 'admin': admins}
 
 
 def connection_settings(given: Namespace, where: str, own: Layer, *more: str) -> Settings:
@@ -126,7 +126,7 @@ def check_config(command: str, settings: Settings, files: dict[str, Any],
                  defaults: dict[str, str]) -> int:
     """Load the credentials and print the settings, without connecting.  Return the exit status."""
     try:
-        settings.value('masters', parse_list)
+        settings.value('masters', parse_masters)
         protection(**files)
     except (UsageError, *ProtectionError) as error:
         print('%s: %s' % (command, printable(settings.explained(str(error)))), file=sys.stderr)
@@ -164,12 +164,12 @@ def complete_client(given: Namespace, writes: bool) -> Settings:
             raise UsageError('%s: neither [%s] nor [DEFAULT] sets `cluster`: check the file, or'
                              ' specify -c' % (given.file, given.section or 'admin'))
         settings.add({'masters': Setting(BIND[MASTER], 'default', '')})
-    if writes and not given.check_config:
-        _check_named(given, own, settings)
     converters: Converters = {'cluster': cluster_name, **dict.fromkeys(CREDENTIALS, path),
-                              'masters': lambda text: ' '.join(map(readable, parse_list(text)))}
+                              'masters': with_master_port}
     for key in settings.keys() - own.keys():
         setattr(given, key.replace('-', '_'), settings.value(key, converters[key]))
+    if writes and not given.check_config:
+        _check_named(given, own, settings)
     return settings
 
 
@@ -182,7 +182,7 @@ def _check_named(given: Namespace, own: Layer, settings: Settings) -> None:
                          % (cluster.text, cluster.source.partition(': [')[0]))
     # To NEO 2.1, such a file meant the default address.
     if given.file is not None and masters.is_variable and not cluster.is_variable and (
-            masters.text != BIND[MASTER]):
+            given.masters != BIND[MASTER]):
         raise UsageError('%s does not set `masters`, so this command could write to %s or to'
                          ' NEO_MASTERS: choose with -m' % (given.file, BIND[MASTER]))
 

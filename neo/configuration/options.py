@@ -6,7 +6,7 @@ the environment or the defaults, in this order.
 import os
 
 from ..cli.effects import HARMLESS, declare
-from ..cluster.addresses import advertisable, parse, parse_list, readable
+from ..cluster.addresses import advertisable, parse, parse_masters, readable
 from ..cluster.placement import MODULO, RUNS
 from ..cluster.quotes_and_comments import plain
 from ..cluster.table.cluster_version import CURRENT, PREVIOUS
@@ -76,9 +76,9 @@ def tls_options(holder):
 OPTIONS = [
     Option('cluster', 'c', cluster_name, 'cluster name; nodes and clients that give a different'
            ' name are refused', 'NAME', required=True),
-    Option('masters', 'm', parse_list, 'addresses of all masters; use the same list on every node.'
-           ' Once `neoctl` has changed the masters, their stored list overrides it',
-           '"HOST:PORT …"', default=BIND[MASTER]),
+    Option('masters', 'm', parse_masters, 'addresses of all masters, by default with port 10000;'
+           ' use the same list on every node. Once `neoctl` has changed the masters, their stored'
+           ' list overrides it', '"HOST:PORT …"', default=BIND[MASTER]),
     Option('admin', None, admin_addresses, 'admin nodes that neoctl connects to', 'HOST:PORT[,…]',
            daemons=()),
     Option('bind', 'b', address, 'address to listen on; port 0 picks a free port', 'HOST[:PORT]',
@@ -165,7 +165,7 @@ OPTIONS = [
            ' than this, such as `26h`', 'TIME', [ADMIN], default='no limit'),
     Option('upstream-cluster', None, cluster_name, 'name of the upstream cluster; `neoctl'
            ' standby` makes this cluster its standby', 'NAME', [ADMIN]),
-    Option('upstream-masters', None, parse_list, 'addresses of the upstream masters',
+    Option('upstream-masters', None, parse_masters, 'addresses of the upstream masters',
            '"HOST:PORT …"',
            [ADMIN]),
     Option('upstream-ca', None, path, 'CA certificate of the upstream cluster, if it uses TLS',

@@ -8,7 +8,7 @@ from ..cli.confirmation import UNCHANGED, Declined
 from ..cli.console import Console
 from ..cli.identity import outline
 from ..client.exception import RequestRefused
-from ..cluster.addresses import parse_list
+from ..cluster.addresses import parse_masters
 from ..cluster.formatting import printable
 from ..cluster.ids import tid_text, utc
 from ..cluster.table.timelines import REFRESHED
@@ -59,7 +59,7 @@ class Staging:
         with reading(source.name):
             self._verify(source.for_verification())
         _, size = target.client.retry(target.client.internals.measure)
-        about = outline(parse_list(target.masters), size, found.last_tid)
+        about = outline(parse_masters(target.masters), size, found.last_tid)
         console.confirm(target.cluster_name, '%s\n%s' % (_loss(found, question), about))
         if console.stop():              # after an attempt to resume, Ctrl-C raises nothing
             raise Declined(UNCHANGED)

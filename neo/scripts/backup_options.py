@@ -142,7 +142,8 @@ def parser() -> Parser:
         ' `s3://BUCKET/PREFIX`; also the value of `NEO_BACKUP`')
     add('--endpoint', metavar='URL', type=typed(parse_endpoint), help='address of the store of each'
         ' `s3://` in this command (default: that of the AWS configuration)')
-    add('-m', '--masters', metavar='"HOST:PORT …"', help='addresses of the masters')
+    add('-m', '--masters', metavar='"HOST:PORT …"', help='addresses of the masters, by default with'
+        ' port 10000')
     add('-c', '--cluster', metavar='NAME', help='cluster name')
     add('--follow', action='store_true', help='keep running, and back up each commit within a'
         ' second; into a bucket, within a minute')

@@ -4,7 +4,7 @@ import logging
 import os
 import re
 import sys
-from contextlib import closing, suppress
+from contextlib import closing
 from functools import partial
 
 from transaction.interfaces import TransientError
@@ -17,7 +17,7 @@ from ..cli.effects import declare
 from ..cli.progress import Progress
 from ..client.Storage import Storage
 from ..client.tool_storages import BackupStorage, ImportStorage, WorkerStorage
-from ..cluster.addresses import USUAL_CLUSTER, with_master_port
+from ..cluster.addresses import USUAL_CLUSTER
 from ..cluster.formatting import printable
 from ..configuration.client_options import (add_client_options, check_config, complete_client,
                                             complete_from_environment, compression, credentials,
@@ -31,7 +31,7 @@ from ..copying.filestorage.source import FileSource
 from ..copying.filestorage.target import FileTarget
 from ..copying.job import Job
 from ..copying.kinds import cluster_source, source_at, target_at
-from ..copying.locations import check_masters, is_cluster, is_uri
+from ..copying.locations import check_masters, is_cluster, is_uri, with_ports
 from ..copying.plan import Plan, Verification
 from ..copying.report import Preview
 from ..copying.zodb.uris import OpenStorage
@@ -118,8 +118,6 @@ def check_state_options(parser: Parser, options: argparse.Namespace, *excluded: 
 def complete_cluster(options: argparse.Namespace) -> None:
     """Set the connection options.  NEO_MASTERS means what it does to
     `<NEOStorageFromEnvironment/>`, so that the command works in an application's container."""
-    with suppress(KeyError, ValueError):        # `complete_client` reports a wrong value
-        os.environ['NEO_MASTERS'] = with_master_port(os.environ['NEO_MASTERS'])
     writes = options.source is not None and options.destination is None
     settings = options.settings = complete_client(options, writes)
     if options.cluster is None and 'masters' in settings and settings['masters'].is_variable:
@@ -138,6 +136,7 @@ def parse(arguments):
         reader.error('--refresh cannot be combined with --follow or --quick')
     print_hints('neomigrate', ['cluster', 'masters', *CREDENTIALS, *VARIABLES])
     if options.source is not None and options.destination is not None:
+        options.source, options.destination = with_ports(options.source, options.destination)
         options.masters = next(filter(is_cluster, (options.source, options.destination)), None)
     try:
         complete_cluster(options)

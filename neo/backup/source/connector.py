@@ -3,7 +3,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from ...client.tool_storages import BackupStorage, WorkerStorage
-from ...cluster.addresses import parse_list, readable
+from ...cluster.addresses import parse_masters, readable
 from .source import BackupClient, State
 
 
@@ -18,7 +18,7 @@ class Connector:
 
     def __call__(self, read_only: bool = True) -> BackupClient:
         """Open a client, which also tries the masters that the previous one has learned of."""
-        masters = [*parse_list(self.masters), *(self._latest.masters if self._latest else ())]
+        masters = [*parse_masters(self.masters), *(self._latest.masters if self._latest else ())]
         open_storage = BackupStorage if read_only else WorkerStorage
         self._latest = BackupClient(self.cluster, open_storage(
             [readable(address) for address in dict.fromkeys(masters)], self.cluster,

@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from typing import Any
 
 from ...cli.identity import configured_masters, masters_of, overlap
-from ...cluster.addresses import advertisable, is_wildcard, parse, parse_list, readable
+from ...cluster.addresses import advertisable, is_wildcard, parse, parse_masters, readable
 from ...cluster.formatting import printable
 from ...cluster.quotes_and_comments import plain
 from ...configuration import option_values
@@ -80,7 +80,7 @@ def required_masters(options: Namespace) -> Setting | None:
     found = settings.get('masters')
     if found is None or found.is_variable or not found.text:
         return None
-    return found._replace(text=' '.join(map(readable, settings.value('masters', parse_list))))
+    return found._replace(text=' '.join(map(readable, settings.value('masters', parse_masters))))
 
 
 class Admins:
@@ -149,7 +149,7 @@ class Admins:
         masters = masters_of(description)
         if not self._masters or not masters or address in self._identified:
             return ''
-        wanted = parse_list(self._masters.text)
+        wanted = parse_masters(self._masters.text)
         accepted = list(masters)
         if not self._destroys:          # a previous master's address may have gone to staging
             accepted += configured_masters(description, address)

@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
-from ...cluster.addresses import is_loopback, parse_list
+from ...cluster.addresses import is_loopback, parse_masters
 from ...cluster.table.cluster_version import CURRENT, RELEASES
 from ...cluster.table.partition_table import PartitionTable
 from ...configuration import option_values
@@ -117,9 +117,9 @@ class NodeSettings:
         if key == 'cluster' and options.cluster != layout.name:
             return 'the cluster is named ' + layout.name
         if key == 'masters':
-            known = parse_list(layout.addresses(MASTER))
+            known = parse_masters(layout.addresses(MASTER))
             if key in self._old:
-                known = [*known, *parse_list(self._old[key])]
+                known = [*known, *parse_masters(self._old[key])]
             if not {*known} & {*options.masters}:
                 return 'the masters are ' + layout.addresses(MASTER)
         if key not in ('bind', 'advertise'):

@@ -78,7 +78,7 @@ def test_a_uri_as_people_write_it(uri):
 @pytest.mark.parametrize('uri, error, text', [
     ('neos://test@127.0.0.1:1', ValueError, 'TLS'),
     ('neo://127.0.0.1:1', ValueError, 'neo://CLUSTER@HOST:PORT'),
-    ('neo://test@127.0.0.1', ValueError, 'no port'),
+    ('neo://test@127.0.0.1.1', ValueError, 'neither a host name'),
     ('neo://test@127.0.0.1:1?read_only=perhaps', ValueError, 'read_only'),
     ('neo://test@127.0.0.1:1?cache_size=large', ValueError, 'cache_size'),
     ('neo://test@127.0.0.1:1?colour=red', UnknownDatabaseKeywords, 'colour'),

@@ -120,7 +120,7 @@ def test_hints(typed: str, hint: str, export: Export, capsys: Capture) -> None:
     (neoctl.main, '', 'NEO_ADMIN=h:x', "NEO_ADMIN: 'h:x' is not an address"),
     (neoctl.main, '', 'NEO_SECRET_FILE=no.such', '(set by NEO_SECRET_FILE)'),
     (neoctl.main, '', 'NEO_CTL_FILE=no.such', 'no.such: No such file'),
-    (neobackup.main, 'd', 'NEO_MASTERS=h', "NEO_MASTERS: the address 'h' has no port"),
+    (neobackup.main, 'd', 'NEO_MASTERS=h:x', "NEO_MASTERS: 'h:x' is not an address"),
     (neobackup.main, 'd -m h:1', 'NEO_KEEP=2m', "NEO_KEEP: '2m' is not a period"),
     (neobackup.main, 'd -m h:1', 'NEO_ENCRYPTION_KEY=hush', 'NEO_ENCRYPTION_KEY: there is no such'),
     (neomigrate.main, '', 'NEO_MASTERS=h:1 NEO_COMPRESS=zip', 'NEO_COMPRESS: ')])

@@ -93,7 +93,7 @@ def test_command_line(daemon, arguments, key, value):
 
 
 @pytest.mark.parametrize('daemon, arguments, said', [
-    (MASTER, ['-m', 'h'], "--masters: the address 'h' has no port"),
+    (MASTER, ['-m', '10.0.0.1.10000'], "--masters: '10.0.0.1.10000' is neither a host name nor"),
     (MASTER, ['-m', ''], 'no address is given'),
     (MASTER, ['-m', 'h:1 h:1'], 'given twice'),
     (STORAGE, ['-m', 'h:99999'], 'above 65535'),
