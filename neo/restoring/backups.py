@@ -87,11 +87,11 @@ class Backups:
     def _numbered_sources(self, location: str, newest: Directory) -> Catalog:
         """A number says little, so only the backups from which the site was restored count."""
         catalog: Catalog = []
-        missing = _sources(newest)
+        missing = sources_of(newest)
         for other in numbered_before(location, self.access) if missing else ():
             directory = self._open_if_readable(other) if missing else None
             if directory and directory.any_file and directory.any_file.cluster_id in missing:
-                missing = missing - {directory.any_file.cluster_id} | _sources(directory)
+                missing = missing - {directory.any_file.cluster_id} | sources_of(directory)
                 catalog.insert(0, described(other, directory))
         return catalog
 
@@ -115,7 +115,7 @@ class Backups:
         return self._opened[location]
 
 
-def _sources(directory: Directory) -> set[bytes]:
+def sources_of(directory: Directory) -> set[bytes]:
     """Return the ids of the other clusters from whose backups this one was restored."""
     own = directory.any_file.cluster_id if directory.any_file else None
     return {end.source for end in directory.timelines.read().restores if end.source != own}

@@ -40,8 +40,26 @@ def numbered_before(location: str, access: Access) -> list[str]:
     parent, name = os.path.split(location.rstrip('/'))
     if not name.isdecimal():
         return []
-    names: list[str] = []
-    with suppress(OSError, BucketRefused, ValueError):      # only this one may be within reach
+    numbers = _numbers_in(parent, access) or []
+    return [os.path.join(parent, other) for other in numbers if int(other) < int(name)]
+
+
+def numbered_after(location: str, access: Access) -> list[str]:
+    """Return the places with higher numbers beside this one, highest first.  If they cannot be
+    listed, return the next number, which need not exist."""
+    location = location.rstrip('/') if is_in_bucket(location) else os.path.abspath(location)
+    parent, name = os.path.split(location)
+    if not name.isdecimal():
+        return []
+    numbers = _numbers_in(parent, access)
+    if numbers is None:
+        numbers = [str(int(name) + 1).zfill(len(name))]
+    return [os.path.join(parent, other) for other in numbers if int(other) > int(name)]
+
+
+def _numbers_in(parent: str, access: Access) -> list[str] | None:
+    """Return the folders that are numbers, highest first, or None if they cannot be listed."""
+    with suppress(OSError, BucketRefused, ValueError):      # only one of them may be within reach
         names = place_at(parent, access).subdirectories()
-    lower = [other for other in names if other.isdecimal() and int(other) < int(name)]
-    return [os.path.join(parent, other) for other in sorted(lower, key=int, reverse=True)]
+        return sorted(filter(str.isdecimal, names), key=int, reverse=True)
+    return None
