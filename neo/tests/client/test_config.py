@@ -80,7 +80,7 @@ def test_nested(nobody):
 
 @pytest.mark.parametrize('text', [
     'name test', 'master_nodes 127.0.0.1:1', 'master_nodes 127.0.0.1:1\nname test\ncompress gzip',
-    'master_nodes 127.0.0.1:1\nname test\ncolour red', 'master_nodes nowhere\nname test'])
+    'master_nodes 127.0.0.1:1\nname test\ncolour red', 'master_nodes db:x\nname test'])
 def test_bad_configuration(text):
     with pytest.raises(ConfigurationError):
         configured(text)
@@ -184,7 +184,7 @@ def test_texts_as_booleans(nobody):
     (dict(colour='red'), TypeError),
     (dict(ca='ca.pem'), ValueError),
     (dict(blob_dir=__file__), NEOStorageError), (dict(blob_cache_size='many'), ValueError),
-    (dict(master_nodes='nowhere'), ValueError), (dict(name=''), ValueError),
+    (dict(master_nodes='db:x'), ValueError), (dict(name=''), ValueError),
     (dict(name='test\n'), ValueError), (dict(name='caf\udce9'), ValueError),
     (dict(name='n' * 256), ValueError), (dict(wait_timeout=-1), ValueError),
     (dict(wait_timeout=float('nan')), ValueError), (dict(cache_size=-1), ValueError),
