@@ -11,13 +11,16 @@ from .base.command import ClusterCommand, Misused, Output, Risk
 from .sites import after_rescue, following_plan, following_risk
 
 STATES = 'RUNNING', 'STOPPING'  # only the details name those of a standby
+QUESTION = 'Start without the missing nodes?'
+FRESH_QUESTION = 'Give up the lost cluster, and create an empty one?'
 
 
 class Start(ClusterCommand):
     name = 'start'
     help = 'create a new cluster from the connected storages'
     details = """An existing cluster starts automatically. Refused if there are fewer storages than
-        configured copies. `--force` needs the state RECOVERING, and a copy of each partition."""
+        configured copies. `--force` needs the state RECOVERING, and a copy of each partition. If
+        all storages are empty, it replaces the lost cluster by a new one, for a restore."""
     destroys = 'with --force, what only the missing nodes have'
     dry_run_help = 'only show what would be lost by --force'
 
@@ -26,6 +29,7 @@ class Start(ClusterCommand):
         ' that only they hold is lost, and they can rejoin only with empty databases')
 
     has_started = False                 # by itself, while the guard was waiting
+    is_fresh = False                    # the operator was told of a new, empty cluster
 
     def prepare(self) -> None:
         if not self.force and (self.dry_run or self.yes):
@@ -36,12 +40,16 @@ class Start(ClusterCommand):
         if not self.force:
             return
         shown = ''
-        risk = Risk(lambda _: shown, 'Start without the missing nodes?')
-        while (loss := self.cluster.ask(PlanForcedStart()).message) != shown:
-            shown = loss
-            yield risk
+
+        def loss(description: object) -> str:
+            return shown
+
+        while (plan := self.cluster.ask(PlanForcedStart())).message != shown:
+            shown = plan.message
+            self.is_fresh = plan.is_fresh
+            yield Risk(loss, FRESH_QUESTION if plan.is_fresh else QUESTION)
             if self.yes:
-                print('neoctl: ' + printable(loss), file=sys.stderr)
+                print('neoctl: ' + printable(shown), file=sys.stderr)
                 return
             if self.cluster.describe().state == ClusterState.RUNNING:
                 self.has_started = True
@@ -51,7 +59,7 @@ class Start(ClusterCommand):
         if self.has_started:
             return 'the cluster is running: it has started without force'
         if self.force:
-            return self.cluster.ask(ForceStart()).message
+            return self.cluster.ask(ForceStart(self.is_fresh)).message
         return self.cluster.ask(SetClusterState(ClusterState.RUNNING)).message
 
 

@@ -36,6 +36,11 @@ class Acknowledged:
         _merge(self._current, tids)
         self._timelines = {timeline: self._current}
 
+    def forget(self) -> None:
+        self._timelines = {}
+        self._current = {}
+        self.next_oid = 0
+
     def add(self, partitions: Iterable[int], tid: int) -> None:
         current = self._current
         for partition in partitions:

@@ -30,6 +30,7 @@ from .roster import Roster
 from .serving.history.truncation import Order
 from .serving.reachability.delay_probes import DelayProbes
 from .starting.creation import Creation
+from .starting.fresh_start import FreshStart
 from .starting.recovery import Recovery
 from .starting.start_requests import StartRequests
 from .status import PRIMARY, Status
@@ -76,6 +77,7 @@ class MasterBase(Node, ABC):
     candidate: Candidate
     start_requests: StartRequests
     creation: Creation
+    fresh_start: FreshStart
     recovery: Recovery
     redirection: Redirection
     links: Links
@@ -128,6 +130,9 @@ class MasterBase(Node, ABC):
 
     @abstractmethod
     def recover(self) -> None: ...
+
+    @abstractmethod
+    def forget_cluster(self) -> None: ...
 
     @abstractmethod
     def stand(self, ahead: int = 1) -> None: ...

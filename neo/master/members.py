@@ -378,6 +378,12 @@ class Members:
     def forget(self):
         """Those who are not there were of another cluster."""
         self.known = {}
+        self.forget_pre_votes()
+
+    def forget_pre_votes(self):
+        """Discard the answers to pre-votes: they may have the members of another cluster."""
+        for peer in self.reached().values():
+            peer.data.canvassed = None
 
     def written(self):
         """What is kept with the table, in order."""

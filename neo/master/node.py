@@ -76,6 +76,7 @@ from .silent_storages import Suspicion
 from .starting import handlers as starting_handlers
 from .starting.creation import Creation
 from .starting.forcing import Forcing
+from .starting.fresh_start import FreshStart
 from .starting.recovery import GRACE, Recovery
 from .starting.start_requests import StartRequests
 from .starting.verification import Verification
@@ -163,10 +164,12 @@ class Master(MasterWithServing):
             needs_run, replicas, autostart, policies, cluster_version, self.notes)
         self.verification = Verification(
             self, status, members, tables, start_requests, self.acknowledged, self.serve)
+        self.fresh_start = FreshStart(self, members, tables, start_requests, self.creation,
+                                      self.forget_cluster)
         self.recovery = Recovery(
             self, status, members, tables, self.candidate, start_requests, self.creation,
             Forcing(self, state, members, tables, start_requests, self.acknowledged, self.notes),
-            self.verification, self.acknowledged)
+            self.fresh_start, self.verification, self.acknowledged)
 
         # Which of several masters leads.
         self.redirection = Redirection(self, status, members, self.voter)
@@ -460,6 +463,23 @@ class Master(MasterWithServing):
             self.stand()
         else:
             self.set_timer(STAND, self.candidate.earliest)
+
+    def forget_cluster(self) -> None:
+        """Keep only the identity, the promise and the list of masters (starting/fresh_start.py)."""
+        lost_storages = self.storages.all()
+        self.membership.keep_list()
+        self.state.put(cluster_id=None, history=None, table=None, members=(), in_force=None)
+        self.durable()
+        self.tables.forget()
+        self.cluster.certain = False
+        self.start_requests.has_met_cluster = False
+        for fellow in self.fellows:
+            fellow.cluster_id = None
+        self.acknowledged.forget()
+        self.notes.forget()
+        self.backups.last = None
+        for id in lost_storages:
+            self.announcements.changed(id)
 
     def _stand_again(self):
         if not self.leads and self.phase == RECOVERING:

@@ -54,6 +54,9 @@ class Notes:
         earlier = [note for note in notes if note.term < self._candidate.term]
         self._notes = merged(self._notes, earlier)
 
+    def forget(self) -> None:
+        self._notes = {}
+
     def send_to(self, storage: Peer) -> None:
         if self._notes:
             self._node.send(storage, KeepNotes(tuple(self._notes.values())))

@@ -81,7 +81,10 @@ class Candidate:
         """Request a term `ahead` above all known ones from every voter.  Return False if term
         numbers are exhausted."""
         node, voters = self._node, self._members.reached().values()
-        term = ahead + max([self._state.term] + [peer.data.term for peer in voters])
+        known = [self._state.term] + [peer.data.term for peer in voters]
+        if ahead > 1:                   # all who have promised the term of the list may be lost
+            known.append(self._members.fellows.agreed.key.term)
+        term = ahead + max(known)
         if term >= MAX_TERM:
             return False
         self.term, self.ballot = term, Ballot()

@@ -197,6 +197,8 @@ def _follow_cluster(node: Node, state: State, cluster: Cluster, members: Members
     cluster whose creation was abandoned: this master would mix the two if it became the primary."""
     if cluster.id not in (None, state.cluster_id):
         tables.forget()
+    elif cluster.id is None:
+        members.forget_pre_votes()
     members.adopt(state.members)
     members.name_masters()
     cluster.follow(state)

@@ -32,6 +32,7 @@ class Membership:
         self._node, self._state, self._cluster, self._tables = node, state, cluster, tables
         self._fellows, self._on_change = members.fellows, on_change
         self._reported_for = state.cluster_id       # the cluster of `state.agreed`
+        self._inherited = NO_LIST                   # from a cluster that was given up
 
     @property
     def cluster_id(self) -> bytes | None:
@@ -42,7 +43,8 @@ class Membership:
 
     def _newest(self) -> MasterList:
         state = self._state
-        return newest(list_of(state.in_force), list_of(self._tables.base), state.agreed)
+        return newest(list_of(state.in_force), list_of(self._tables.base), state.agreed,
+                      self._inherited)
 
     # -- what others know -----------------------------------------------------------------------
     def tell(self, peer: Peer) -> None:
@@ -79,6 +81,10 @@ class Membership:
         """Look at the list again, outside the election or recovery step that has found a table."""
         if self._is_stored():
             self._node.set_timer(REVIEW, self._node.now, lambda node: self._review())
+
+    def keep_list(self) -> None:
+        """Keep using the current list without its table, until a new cluster has committed one."""
+        self._inherited = self._fellows.agreed
 
     def be_sole(self) -> None:
         """Take the only configured address for another name of this master."""

@@ -32,9 +32,14 @@ class Creation:
         self._node, self._status, self._cluster = node, status, cluster
         self._members, self._orders = members, orders
         self._placement, self._needs_run, self._version = placement, needs_run, version
-        self._replicas, self._autostart, self._policies = replicas, autostart, policies
+        self.replicas, self._autostart, self._policies = replicas, autostart, policies
         self._notes = notes
         self._is_delayed = False
+
+    @property
+    def storages_needed(self) -> int:
+        """Return how many storages a new cluster has at least, by this master's configuration."""
+        return max(self.replicas + 1, self._autostart or 0)
 
     def delay(self, then: Callable[[], None]) -> None:
         """Hold `autostart` back until the nodes of an existing cluster have had time to connect:
@@ -62,7 +67,7 @@ class Creation:
             status.wait_for(lacks + cause)
             self._orders.refuse(lacks)
         elif self._orders.may_create() or self._starts_alone():
-            return self._create(term)
+            return self.create(term)
         else:
             self._wait()
         return None
@@ -114,7 +119,7 @@ class Creation:
 
     def lacks(self) -> str:
         """Return why no cluster can be created, even on command, or ''."""
-        members, replicas = self._members, self._replicas
+        members, replicas = self._members, self.replicas
         count = len(members.storages)
         if members.fellows.agreed.listed:
             return 'waiting for the partition table: this master is listed by an existing cluster'
@@ -130,7 +135,7 @@ class Creation:
                 'is' if count == 1 else 'are')
         return ''
 
-    def _create(self, term: int) -> PartitionTable:
+    def create(self, term: int) -> PartitionTable:
         members = self._members
         self._cluster.create(time_for_tids(self._node, members.storages.values()))
         members.forget()
@@ -146,7 +151,7 @@ class Creation:
         homes = {id: members.storages[id].data.topology for id in storages}
         partitions, run = self._placement
         sizes = {id: members.storages[id].data.space.size for id in storages}
-        table = balance.first(term, partitions, self._replicas, homes, masters, sizes)
+        table = balance.first(term, partitions, self.replicas, homes, masters, sizes)
         return table.amended(run=run, policies=self._policies, version=self._first_version())
 
     def _first_version(self) -> int:

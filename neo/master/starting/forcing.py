@@ -245,7 +245,7 @@ def _gone(members: Members, table: PartitionTable, states: States,
         else rows_text(held)) for id, held in away.items() if held])
     return _refused('no connected storage has %s. %s' % (
         missing, 'Start ' + remedy if remedy else
-        'A new cluster needs empty databases, and masters without state files'))
+        'For a new cluster, start all storages with empty databases, and repeat the command'))
 
 
 def _refused(reason: str) -> Refused:

@@ -28,6 +28,7 @@ from ..tables import Tables
 from . import in_doubt
 from .creation import Creation
 from .forcing import Forcing
+from .fresh_start import FreshStart
 from .obstacles import absent_text, missing_text, waiting_for
 from .start_requests import StartRequests
 from .verification import Verification
@@ -39,10 +40,12 @@ class Recovery:
 
     def __init__(self, node: Node, status: Status, members: Members, tables: Tables,
                  candidate: Candidate, orders: StartRequests, creation: Creation, forcing: Forcing,
-                 verification: Verification, acknowledged: Acknowledged) -> None:
+                 fresh_start: FreshStart, verification: Verification,
+                 acknowledged: Acknowledged) -> None:
         self._node, self._status, self._members, self._tables = node, status, members, tables
         self._candidate, self._orders, self._acknowledged = candidate, orders, acknowledged
         self._creation, self._forcing, self._verification = creation, forcing, verification
+        self._fresh_start = fresh_start
 
     def consider(self) -> None:
         """Continue the recovery if possible, otherwise report what it is waiting for."""
@@ -51,7 +54,12 @@ class Recovery:
             return
         states, term = members.granted(), self._candidate.term
         tables.learn([peer.data.grant for peer in members.obedient()])
+        if self._orders.forced is not None and self._fresh_start.is_meant():
+            self._start_afresh(term, states)
+            return
         if tables.newest is None:
+            if self._have_all_promised():       # a storage with data would have sent its table
+                self._orders.refuse_forced('the start cannot be forced: ' + self._creation.lacks())
             table = self._creation.first_table(term)
             if table is not None:
                 tables.write(table, lambda: self._verification.begin_new(states))
@@ -82,9 +90,21 @@ class Recovery:
                 return True
         return False
 
+    def _have_all_promised(self) -> bool:
+        return all(peer.data.grant is not None for peer in self._members.reached().values())
+
+    def _start_afresh(self, term: int, states: dict[str, Any]) -> None:
+        if not self._have_all_promised():
+            return
+        table = self._fresh_start.first_table(term)
+        if table is None:
+            self.consider()
+        else:
+            self._tables.write(table, lambda: self._verification.begin_new(states))
+
     def _force(self, term: int, states: dict[str, Any], is_question: bool) -> None:
         """Continue a forced start, if it is possible, once all connected nodes grant the term."""
-        if any(peer.data.grant is None for peer in self._members.reached().values()):
+        if not self._have_all_promised():
             return
         if is_question:
             self._forcing.answer_dry_run(states)

@@ -9,8 +9,10 @@ from ..status import Status
 
 class ForcedStart:
 
-    def __init__(self, peer: Peer, request_id: int, is_question: bool) -> None:
+    def __init__(self, peer: Peer, request_id: int, is_question: bool,
+                 may_be_fresh: bool) -> None:
         self.peer, self.request_id, self.is_question = peer, request_id, is_question
+        self.may_be_fresh = may_be_fresh    # the operator has agreed to a new, empty cluster
         self.losses: str | None = None      # described, once the start is carried out
 
 
@@ -41,10 +43,11 @@ class StartRequests:
         if order is not None and order.peer.connection in self._node.peers:
             self._node.refuse(order.peer, order.request_id, ErrorCode.NOT_READY, reason)
 
-    def answer_dry_run(self, losses: str) -> None:
+    def answer_dry_run(self, losses: str, is_fresh: bool = False) -> None:
         order, self.forced = self.forced, None
         if order is not None and order.peer.connection in self._node.peers:
-            self._node.answer(order.peer, order.request_id, PlanForcedStart.Answer(losses))
+            self._node.answer(order.peer, order.request_id,
+                              PlanForcedStart.Answer(losses, is_fresh))
 
     def wait_for(self, what: str, level: int = logging.INFO) -> None:
         """Report what the existing cluster is waiting for, and refuse all requests."""

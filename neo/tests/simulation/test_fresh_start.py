@@ -1,0 +1,157 @@
+"""A forced start replaces a cluster that the masters remember, once all storages are empty."""
+from random import Random
+from typing import Any
+
+import pytest
+
+from ...protocol.packets import ForgetCluster
+from ...protocol.versions import NEO_2_8, OLDEST
+from ...simulation.disk import Disk
+from ...simulation.simulation import Simulation
+from ..advice.following import Simulated
+from .test_forcing import Order, committed
+from .test_master_changes import exits
+
+MASTERS = 'M1', 'M2', 'M3'
+STORAGES = 'S1', 'S2', 'S3'
+
+
+def trio(seed: int = 0) -> Any:
+    return committed(seed, storages=3, partitions=6, masters=3, stateful=MASTERS)
+
+
+def empty(sim: Any, *names: str) -> dict[str, Any]:
+    """Restart these nodes without their files, and return the old disks of the storages."""
+    sim.kill(*names)
+    old = {}
+    for name in names:
+        machine = sim.world.machines[name]
+        if name in MASTERS:
+            machine.store.lose()
+        else:
+            old[name] = machine.disk
+            machine.disk = Disk(Random(name))
+    sim.restart(*names)
+    sim.run_for(10)
+    return old
+
+
+def lose_two_and_empty_the_third(sim: Any) -> dict[str, Any]:
+    sim.kill('C1', 'C2')
+    return empty(sim, 'M2', 'S2', 'M3', 'S3') | empty(sim, 'M1', 'S1')
+
+
+def lose_the_storages(sim: Any) -> dict[str, Any]:
+    sim.kill('C1', 'C2')
+    return empty(sim, *STORAGES)
+
+
+def cluster_id(sim: Any) -> bytes:
+    found: bytes = sim.primary().cluster.id
+    return found
+
+
+def check_new_cluster(sim: Any, lost_id: bytes) -> None:
+    """It has forgotten the lost nodes, and survives the loss of each machine."""
+    for master, storage in zip(MASTERS, STORAGES):
+        sim.kill(master, storage)
+        sim.run_for(1)
+        assert sim.run_for(60, sim.running) and cluster_id(sim) != lost_id
+        sim.restart(master, storage)
+        sim.run_for(20)
+        nodes = Simulated(sim)('print', 'node')
+        assert 'DOWN' not in nodes and nodes.count('RUNNING') == 7, nodes
+
+
+@pytest.mark.parametrize('seed', range(3))
+@pytest.mark.parametrize('lose', [lose_two_and_empty_the_third, lose_the_storages])
+def test_a_new_cluster_replaces_the_lost_one(seed: int, lose: Any) -> None:
+    sim = trio(seed)
+    lost_id = cluster_id(sim)
+    old = lose(sim)
+    neoctl = Simulated(sim)
+    assert 'new, EMPTY one on S' in neoctl('start', '--force', '-n')
+    sim.run_for(20)
+    assert not sim.running()
+    assert 'with 2 copies' in neoctl('start', '--force', '-y')
+    assert 'DOWN' not in neoctl('print', 'node')
+    check_new_cluster(sim, lost_id)
+
+    before = Simulation._content(old['S1'].engine)
+    sim.kill('S1')
+    sim.world.machines['S1'].disk = old['S1']
+    sim.restart('S1')
+    assert sim.run_for(120, lambda: exits(sim))
+    assert sim.running() and cluster_id(sim) != lost_id
+    assert 'belongs to another cluster' in str(exits(sim))
+    assert Simulation._content(old['S1'].engine) == before
+
+
+def test_the_stored_list_of_masters_is_kept() -> None:
+    sim = committed(0, storages=3, partitions=6, stateful=MASTERS)
+    lost_id = cluster_id(sim)
+    neoctl = Simulated(sim)
+    for name in MASTERS[1:]:
+        sim.restart(sim.add_master(sim.masters))
+        sim.run_for(5)
+        neoctl('add', 'master', name.lower())
+    lose_the_storages(sim)
+    neoctl('start', '--force', '-y')
+    check_new_cluster(sim, lost_id)
+
+
+def test_consent_to_an_ordinary_forced_start_is_not_enough() -> None:
+    sim = trio()
+    lose_the_storages(sim)
+    assert 'repeat the command to confirm' in Order(sim).ctl.failure
+    assert not sim.running()
+
+
+@pytest.mark.parametrize('absent, refusal', [
+    ('S3', 'start 3 empty storages'), ('M3', 'a new cluster needs all masters')])
+def test_every_node_is_needed(absent: str, refusal: str) -> None:
+    sim = trio()
+    lose_the_storages(sim)
+    sim.kill(absent)
+    sim.run_for(10)
+    assert refusal in Simulated(sim).refused('start', '--force', '-y')
+
+
+def test_a_master_of_an_earlier_release_cannot_forget() -> None:
+    sim = trio()
+    sim.world.machines['M3'].versions = OLDEST, NEO_2_8
+    sim.kill('M3')
+    sim.world.start('M3', may_upgrade=False)
+    sim.run_for(10)
+    lose_the_storages(sim)
+    assert 'Upgrade M3' in Simulated(sim).refused('start', '--force', '-y')
+
+
+def test_a_storage_with_data_prevents_it() -> None:
+    sim = trio()
+    empty(sim, 'S2', 'S3')
+    assert 'no connected storage has' in Simulated(sim).refused('start', '--force', '-y')
+
+
+@pytest.mark.parametrize('victim', [*MASTERS, 'S1'])
+@pytest.mark.parametrize('delay', [0, .001, .003, .01])
+def test_a_crash_in_between(victim: str, delay: float) -> None:
+    sim = trio()
+    lost_id = cluster_id(sim)
+    lose_the_storages(sim)
+    world = sim.world
+
+    def crash(process: Any, packet: Any) -> None:
+        if type(packet) is ForgetCluster:
+            world.on_send = None
+            world.scheduler.after(delay, world.kill, victim)
+    world.on_send = crash
+    neoctl = Simulated(sim)
+    neoctl.run('start', '--force', '-y')
+    assert world.on_send is None
+    sim.run_for(5)
+    sim.restart(victim)
+    if not sim.run_for(30, sim.running):
+        neoctl('start', '--force', '-y')
+    sim.run_for(10)
+    check_new_cluster(sim, lost_id)
