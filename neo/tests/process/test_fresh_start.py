@@ -44,7 +44,7 @@ def test_the_backup_is_restored_into_a_new_cluster(tmp_path: Path) -> None:
         assert cluster.ctl('print', 'cluster')[0] != 'RUNNING'
         said, status = cluster.ctl('start', '--force', '-y')
         assert status == 0 and 'the cluster is running' in said, said
-        assert cluster.wait_running().cluster_id != lost_id
+        assert cluster.ask(DescribeCluster()).cluster_id != lost_id
         assert 'another cluster' in fails(site.folder, *address(cluster))
         succeeds('--restore', site.folder, *address(cluster))
         assert Site(cluster, tmp_path).contents() == saved
