@@ -1,5 +1,6 @@
 # A version tag builds the wheel, the sdist and the images, and attaches them to the run.  It also
-# publishes them if `permit` succeeds: see docs/contributing.md#publish.  No token is stored.
+# publishes them and the Helm chart if `permit` succeeds: see docs/contributing.md#publish.  No token
+# is stored.
 name: Release
 
 on:
@@ -27,10 +28,10 @@ jobs:
   check:
     runs-on: ubuntu-24.04
     timeout-minutes: 360
-    # tests.yml explains this set-up.
+    # tests.yml explains this set-up.  The rehearsal's kubelets also need cgroups of their own.
     container:
       image: debian:12
-      options: --privileged --init --shm-size 2g
+      options: --privileged --init --shm-size 2g --cgroupns host
     steps:
       - run: apt-get update
       - run: apt-get install -y --no-install-recommends ca-certificates git make python3-venv
@@ -81,9 +82,25 @@ jobs:
           path: neo-image-${{ matrix.architecture }}.tar
           if-no-files-found: error
 
-  # The two jobs that can publish run no code from the checkout.
+  # The chart names the published image, so it needs the permit.  The runner has Helm.
+  build-chart:
+    needs: [permit, check]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 5
+    env:
+      IMAGE: ${{ needs.permit.outputs.image }}
+    steps:
+      - uses: actions/checkout@v5
+      - run: tools/package-chart "$IMAGE" chart
+      - uses: actions/upload-artifact@v6
+        with:
+          name: neo-chart
+          path: chart
+          if-no-files-found: error
+
+  # The jobs that can publish run no code from the checkout.
   publish-image:
-    needs: [permit, build, build-image]
+    needs: [permit, build, build-image, build-chart]
     runs-on: ubuntu-24.04
     timeout-minutes: 30
     environment: release
@@ -108,9 +125,28 @@ jobs:
           podman manifest add neo docker-archive:neo-image-arm64.tar
           podman manifest push --all neo "docker://$IMAGE"
 
-  # This comes last: an image can be pushed again, but PyPI never accepts a version twice.
+  publish-chart:
+    needs: [permit, build-chart, publish-image]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 10
+    environment: release
+    permissions:
+      packages: write
+    env:
+      IMAGE: ${{ needs.permit.outputs.image }}
+    steps:
+      - uses: actions/download-artifact@v7
+        with:
+          name: neo-chart
+      - name: Log in with the token of this job
+        env:
+          TOKEN: ${{ github.token }}
+        run: printenv TOKEN | helm registry login --username "$GITHUB_ACTOR" --password-stdin "${IMAGE%%/*}"
+      - run: helm push neo-*.tgz "oci://${IMAGE%:*}/charts"
+
+  # This comes last: an image or a chart can be pushed again, but PyPI never accepts a version twice.
   publish-package:
-    needs: [permit, build, publish-image]
+    needs: [permit, build, publish-image, publish-chart]
     runs-on: ubuntu-24.04
     timeout-minutes: 10
     environment: release

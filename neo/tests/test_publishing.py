@@ -53,7 +53,7 @@ def test_each_job_that_can_publish_needs_the_permit() -> None:
     head, *jobs = re.split(r'(?m)^  [\w-]+:\n(?=    (?!tags))', workflow)
     publishers = [job for job in jobs if ': write' in job]
     assert ': write' not in head
-    assert len(publishers) == 2
+    assert len(publishers) == 3
     for job in publishers:
         assert 'needs: [permit, ' in job
     # A condition such as always() could run a job after a refusal.
