@@ -1,0 +1,46 @@
+"""The part's steps, in their order. NEO_REHEARSAL_STEPS chooses among them, but the installation
+and the growth always run."""
+import os
+from collections.abc import Callable
+
+from ..lab import Lab
+from ..mishaps import expect
+from . import accidents, changes, restores
+from .cluster import open_kubernetes
+from .site import Site
+
+STEPS: dict[str, Callable[[Site], None]] = {
+    'install': changes.install,
+    'update-one': changes.update,
+    'grow': changes.grow,
+    'shrink': changes.try_to_shrink,
+    'update': changes.update,
+    'drain': changes.drain,
+    'power': accidents.cut_power,
+    'cut-off': accidents.cut_off_the_writer,
+    'lost-volume': accidents.lose_a_volume,
+    'last-night': restores.last_night,
+    'two-volumes': restores.lose_two_volumes,
+    'everything': restores.lose_everything,
+    'reinstall': changes.reinstall,
+}
+ALWAYS = {'install', 'grow'}
+
+
+def run_step(site: Site, name: str) -> None:
+    site.lab.say('---- ' + name)
+    STEPS[name](site)
+    site.expect_ok()
+    # A new process has no cache, so it reads every commit from the pods.
+    site.application.stop()
+    site.application.start()
+
+
+def rehearse(lab: Lab) -> None:
+    chosen = set(os.environ.get('NEO_REHEARSAL_STEPS', ' '.join(STEPS)).split())
+    expect(chosen <= STEPS.keys(), 'the steps of this part are ' + ', '.join(STEPS))
+    with open_kubernetes(lab) as kubernetes:
+        site = Site(kubernetes)
+        for name in STEPS:
+            if name in chosen | ALWAYS:
+                run_step(site, name)
