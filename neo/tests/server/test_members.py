@@ -149,7 +149,7 @@ def test_the_site_serves_alone_until_all_newcomers_fit(new_server: NewServer) ->
     third.variables['MASTERS'] = '%s %s' % (first.variables['BIND'], third.variables['BIND'])
     trio.lose(third)
     first.wait_status('%s has other NEO_MASTERS' % third.host)
-    assert first.ctl('print', 'node', 'master').count('master') == 1
+    assert first.ctl('print', 'node', 'master').count('RUNNING') == 1
 
     third.variables['MASTERS'] = trio.masters
     trio.lose(third)
@@ -197,8 +197,8 @@ def test_an_empty_server_with_the_old_list_gives_way(new_server: NewServer, back
     trio = site(new_server, backup)
     first, *others = trio.servers
     others[0].ctl('set', 'rebuild-after', '5s')
-    for server in others:
-        server.stop()
+    for server in trio.servers:
+        server.kill()
     first.variables['MASTERS'] = None
     trio.lose(first)
     first.wait_status('this volume is new')
