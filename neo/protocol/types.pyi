@@ -609,6 +609,7 @@ class ServerState(NamedTuple):
     masters: tuple[Address, ...]
     cluster_id: bytes | None
     awaits_restore: bool
+    is_growing: bool
     place: int
     directory: str
     is_busy: bool

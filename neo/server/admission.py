@@ -24,8 +24,8 @@ AWAITED = (REFUSED + 'this volume is new, and the site is in the backup %(place)
            ' `neoctl restore --in-place`. To begin a new site here, run `neoctl resume'
            ' --accept-data`. For a staging copy, %(staging)s')
 AWAITED_BY_ALL = (REFUSED + 'all volumes are new, and the site is in the backup %(place)s. If its'
-                  ' own volumes are lost, run `neoctl restore --in-place`. To begin a new site'
-                  ' here, run `neoctl resume --accept-data`. For a staging copy, %(staging)s')
+                  ' own volumes are lost, run `neoctl restore --in-place`. To begin an empty'
+                  ' site, run `neoctl resume --accept-data`. For a staging copy, %(staging)s')
 ASKING = REFUSED + 'this volume is new, and the other servers are being asked about the site'
 SUPERSEDED = (REFUSED + 'another volume has continued the backup in %(place)s, so this one is'
               ' outdated, or a copy. If the site has moved to another machine, start the server'
@@ -71,8 +71,8 @@ class Admission:
         self._has_peers = bool(settings.peers)
         self._is_free = self._is_own = False            # the place, as the job has reported it
         self.refusal_of_group = self.directory = ''
-        if self._has_peers and volume.cluster_id() is None:     # another one may have a backup
-            volume.await_restore()
+        if self._has_peers and not (volume.has_database and volume.cluster_id()):
+            volume.await_restore()      # even without a backup: another member may have one
         elif self._backup is None:
             if not (self._has_peers or volume.was_set_aside):   # or else an empty site would open
                 volume.end_wait()

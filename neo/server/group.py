@@ -30,6 +30,7 @@ class Group:
         self._volume = volume
         self._admission = admission
         self._cluster_id: bytes | None = None
+        self._version: tuple[int, int] | None = None
         self.standing = Standing()
         self.growth = ''
         self.set_aside = ''
@@ -48,7 +49,11 @@ class Group:
 
     @property
     def cluster_id(self) -> bytes | None:
-        self._cluster_id = self._cluster_id or self._volume.cluster_id()
+        """That of the volume.  A forced start may change it."""
+        version = self._volume.version_of_state()
+        if version != self._version:
+            self._version = version
+            self._cluster_id = self._volume.cluster_id()
         return self._cluster_id
 
     def report(self, message: Message) -> None:
@@ -64,7 +69,6 @@ class Group:
 
     def begin_again(self) -> None:
         """The files of the nodes were set aside, which also ends a growth."""
-        self._cluster_id = None
         self.standing = Standing()
         self.growth = self._admission.refusal_of_group = ''
         with suppress(OSError):         # one master is enough for the commands
@@ -76,9 +80,9 @@ class Group:
         free = disk.f_bavail * disk.f_frsize
         return ServerState(
             settings.cluster, tuple(Address(*master) for master in settings.masters),
-            self.cluster_id, self._admission.awaits_restore, self._admission.place,
-            self._admission.directory, is_busy, self.is_held, self.set_aside, self._obstacle(),
-            disk.f_blocks * disk.f_frsize, free - free % FREE_STEP)
+            self.cluster_id, self._admission.awaits_restore, self._volume.is_growing,
+            self._admission.place, self._admission.directory, is_busy, self.is_held, self.set_aside,
+            self._obstacle(), disk.f_blocks * disk.f_frsize, free - free % FREE_STEP)
 
     def check_movable(self) -> bool:
         """Return whether the files can be set aside.  If not, the state says why."""

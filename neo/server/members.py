@@ -11,7 +11,6 @@ from ..protocol.types import NodeKind, NodeState, ServerOrder
 from ..runtime.ask import NoAnswer, ask
 from ..runtime.network.host_addresses import Address
 from .membership import Absent, Member, Running, View
-from .volume import Volume
 
 TIMEOUT = 3.0                   # seconds for one answer
 
@@ -21,7 +20,6 @@ class Members:
 
     def __init__(self, directory: str, own: Address, peers: list[Address]) -> None:
         options = settings_by_file(os.path.join(directory, CONF))
-        self._volume = Volume(directory)
         self.own = own
         self.peers = peers
         self._own_admin = admin_addresses(options)[0]
@@ -61,8 +59,7 @@ class Members:
                 peers.append(peer)
             else:
                 absent.append(Absent(master[0], 'its NEO_CLUSTER is ' + peer.state.cluster))
-        return View(own, tuple(peers), tuple(absent), _running(self.describe_cluster()),
-                    self._volume.is_growing)
+        return View(own, tuple(peers), tuple(absent), _running(self.describe_cluster()))
 
 
 def _running(description: DescribeCluster.Answer) -> Running | None:

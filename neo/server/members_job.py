@@ -33,7 +33,8 @@ class MembersJob:
         self._set_aside_command = set_aside_command
         self._channel = channel
         self._log = log
-        self._last_running = time.monotonic()
+        self._present = ''              # the peers that have answered the last time
+        self._could_start_since = time.monotonic()
         self._progress_at = inf
         self._has_added = False
 
@@ -50,9 +51,11 @@ class MembersJob:
     def _look(self) -> bool:
         """Return whether nothing is about to change."""
         view = self._members.view()
-        if view.own_cluster:
-            self._last_running = time.monotonic()
-        view = replace(view, has_waited=time.monotonic() - self._last_running > STARTING)
+        present = hosts(view.peers)
+        if view.own_cluster or present != self._present:
+            self._could_start_since = time.monotonic()
+        self._present = present
+        view = replace(view, has_waited=time.monotonic() - self._could_start_since > STARTING)
         found = standing(view, self._set_aside_command)
         delay = ''
         if view.is_growing and view.own_cluster and not (found.gives_way or self._has_added):

@@ -8,20 +8,20 @@ from ..cluster.addresses import readable
 from ..protocol.types import PlaceState, ServerState
 
 IN_BACKUP = ('this cluster is new, and the site is in the backup of the server %s. If the volumes'
-             ' are lost, run `neoctl restore --in-place` there. To begin a new site instead, run'
+             ' are lost, run `neoctl restore --in-place` there. To begin an empty site, run'
              ' `neoctl resume --accept-data` there')
 UNKNOWN_BACKUP = ('this cluster is new, and the backup of the server %s, which may have the site,'
                   ' cannot be read: see the log there')
-UNKNOWN_MEMBER = ('this cluster is new, and a backup may have the site, but %s. To begin a new site'
-                  ' anyway, run `neoctl resume --accept-data`')
+UNKNOWN_MEMBER = ('this cluster is new, and a backup may have the site, but %s. To begin a site'
+                  ' without that server, run `neoctl resume --accept-data`')
 LOST = ('the volumes of %s are empty, so the cluster cannot start. If the earlier volumes are lost,'
         ' run `neoctl restore --in-place`')
 LEFT_OVER = ('this volume belongs to another cluster than the site on %s, so its master'
              ' and storage stay stopped. To join that cluster, give this server an empty volume, or'
              ' set its files aside: run `%s`, and restart the server')
 NOT_ADDED = 'this server is added once %s has the same NEO_MASTERS'
-ONE_COPY = ('the site has only one copy, so the loss of one server stops it. Run `%sneoctl set'
-            ' replicas 1 && neoctl tweak`')
+ONE_COPY = ('the site has only one copy, so the loss of one server stops it. %s `neoctl set'
+            ' replicas 1`, and then `neoctl tweak`')
 DIRECTORIES = ('%s back up into different directories, so a restore may miss the latest commits.'
                ' Give all servers the same bucket, or only one of them a directory')
 
@@ -55,7 +55,6 @@ class View:
     peers: tuple[Member, ...]
     absent: tuple[Absent, ...] = ()
     cluster: Running | None = None
-    is_growing: bool = False            # this server ran alone, and is to add the others
     has_waited: bool = False            # its cluster has been down for longer than a start takes
 
     @property
@@ -67,6 +66,10 @@ class View:
         """The running cluster, if the volume of this server belongs to it."""
         is_own = self.cluster is not None and self.cluster.id == self.own.state.cluster_id
         return self.cluster if is_own else None
+
+    @property
+    def is_growing(self) -> bool:
+        return self.own.state.is_growing
 
     @property
     def listed(self) -> int:
@@ -131,7 +134,9 @@ def why_not_grow(view: View) -> str:
 
 def has_lost_majority(view: View) -> bool:
     """Return whether most of the members are back with empty volumes, beside the rest of a
-    cluster."""
+    cluster.  Beside a server that runs alone, they are newcomers."""
+    if _those(view.members, lambda state: state.is_growing or len(state.masters) == 1):
+        return False
     empty = _those(view.members, lambda state: state.cluster_id is None)
     return view.listed < 2 * len(empty) and len(empty) < len(view.members)
 
@@ -148,11 +153,11 @@ def _those(members: Iterable[Member], test: Callable[[ServerState], object]) -> 
 def _has_site(view: View) -> bool:
     own = view.own.state
     same = _those(view.peers, lambda state: state.cluster_id == own.cluster_id)
-    if own.place == PlaceState.OWN or _those(same, lambda state: not state.awaits_restore):
-        return True
     cluster = view.own_cluster
     if cluster is None:
         return False
+    if own.place == PlaceState.OWN or _those(same, lambda state: not state.awaits_restore):
+        return True
     if cluster.has_data and not view.is_growing:
         # The others may be older releases, separate daemons, or behind a firewall.
         if cluster.admits or not view.peers:
@@ -224,7 +229,7 @@ def _problems(view: View) -> tuple[str, ...]:
         return ()
     found = []
     if cluster.copies == 1:
-        found.append(ONE_COPY % ('neoctl add all && ' if cluster.has_pending else ''))
+        found.append(ONE_COPY % ('Run `neoctl add all`,' if cluster.has_pending else 'Run'))
     with_directory = _those(view.members, lambda state: state.directory)
     if len({member.state.directory for member in with_directory}) > 1:
         found.append(DIRECTORIES % hosts(with_directory))

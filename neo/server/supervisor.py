@@ -37,10 +37,9 @@ BACKUP_STOP, NODE_STOP = 5.0, 60.0
 CHECK_AT = 'Sun 05:00'
 USAGE_STATUS = 2
 STOP_SIGNALS = signal.SIGTERM, signal.SIGINT, signal.SIGQUIT
-FAILING = ('%s exits again and again, most recently %s: the log says why. If its files are'
-           ' damaged, %s')
-RESTORE = 'run `neoctl restore --in-place`, which sets them aside'
-REPLACE = 'give this server an empty volume: it gets its copies from the others'
+FAILING = '%s exits again and again, most recently %s: the log says why. %s'
+RESTORE = 'If its files are damaged, run `neoctl restore --in-place`, which sets them aside'
+REPLACE = 'If its files are damaged, give this server an empty volume: the others have copies'
 FULL = '%s cannot run, because the disk of %s is full: free some space there, or enlarge it'
 PAUSED = 'the backup is paused while `%s` is running'
 NO_STATE = (STATE + ' is missing. If the cluster waits for its master, and that file is lost, run'

@@ -205,6 +205,13 @@ class Volume:
                 return state if state.is_member else None
         return None
 
+    def version_of_state(self) -> tuple[int, int] | None:
+        """Return something that changes whenever the master saves its state."""
+        with suppress(OSError):
+            found = (self.path / STATE).stat()
+            return found.st_ino, found.st_mtime_ns
+        return None
+
     def cluster_id(self) -> bytes | None:
         state = self._state()
         return state.cluster_id if state else None

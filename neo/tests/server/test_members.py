@@ -83,7 +83,7 @@ def test_a_forced_creation_waits_for_the_server_that_may_have_the_backup(new_ser
     wait_for(lambda: 'running' in second.ctl('start', status=None), 'a start', interval=.3)
     status = second.wait_status('does not answer')
     assert trio.refuses_applications()
-    second.ctl(*advised(status, 'anyway, run `neoctl resume --accept-data`'), '-y')
+    second.ctl(*advised(status, 'that server, run `neoctl resume --accept-data`'), '-y')
     trio.edit('page')
 
 
@@ -101,7 +101,9 @@ def test_one_copy_and_several_directories_are_reported(new_server: NewServer,
     first.ctl('tweak')
     status = first.wait_status('has only one copy')
     assert status.count('has only one copy') == 1
-    assert 'Run `neoctl set replicas 1 && neoctl tweak`' in status
+    first.ctl(*advised(status, 'stops it. %s `neoctl set replicas 1`'))
+    first.ctl(*advised(status, '`, and then `neoctl tweak`', 'membership.py'))
+    trio.wait_redundant()
 
 
 # -- growth ---------------------------------------------------------------------------------------
@@ -172,8 +174,11 @@ def test_a_removed_member_is_not_added_again(new_server: NewServer) -> None:
     wait_for(lambda: first.ctl('print', 'node', 'storage').count('RUNNING') == 1, 'one storage')
     list_all(trio)
     trio.lose(*trio.servers[1:])
-    first.wait_status('has only one copy')
+    wait_for(lambda: first.ctl('print', 'node', 'storage').count('PENDING') == 2, 'the storages')
+    status = first.wait_status('add all`')
     assert first.ctl('print', 'node', 'master').count('RUNNING') == 1
+    first.ctl(*advised(status, 'Run `neoctl add all`', 'membership.py'))
+    assert first.ctl('print', 'node', 'storage').count('RUNNING') == 3
 
 
 @release
@@ -223,9 +228,9 @@ def test_any_member_goes_back_to_last_night(new_server: NewServer, backup: Path)
     trio.wait_redundant()
 
 
-@release
-@pytest.mark.parametrize('has_all_backups', [True, False])
-def test_all_volumes_are_lost(new_server: NewServer, backup: Path, has_all_backups: bool) -> None:
+def lost_site(new_server: NewServer, backup: Path, has_all_backups: bool) -> tuple[Trio, str]:
+    """Return three servers that have lost their volumes, and the status.  At least the third one
+    has the backup."""
     trio = Trio(new_server, BACKUP=backup)
     first, second, third = trio.servers
     if not has_all_backups:
@@ -238,18 +243,43 @@ def test_all_volumes_are_lost(new_server: NewServer, backup: Path, has_all_backu
         server.kill()
     make_silent(backup)
     trio.lose(*trio.servers)
-    assert 'neoctl restore --in-place' in first.wait_status('the site is in the backup')
+    first.wait_status('the site is in the backup')
     assert trio.refuses_applications()
+    return trio, first.wait_log('the site is in the backup')
 
+
+@release
+@pytest.mark.parametrize('has_all_backups', [True, False])
+def test_all_volumes_are_lost(new_server: NewServer, backup: Path, has_all_backups: bool) -> None:
+    trio, message = lost_site(new_server, backup, has_all_backups)
+    first, second, third = trio.servers
+    if has_all_backups:
+        restore = advised(message, 'own volumes are lost, run `neoctl restore --in-place`')
+    else:
+        restore = advised(message, 'If the volumes are lost, run `neoctl restore --in-place`')
+        assert 'the server that has it' in first.ctl(*restore, '-y', status=1)
     second.stop()
-    assert 'Start every server' in third.ctl('restore', '--in-place', '-y', status=1)
+    assert 'Start every server' in third.ctl(*restore, '-y', status=1)
     second.start().wait_status('the site is in the backup')
-    if not has_all_backups:
-        assert 'the server that has it' in first.ctl('restore', '--in-place', '-y', status=1)
-    third.ctl('restore', '--in-place', '-y')
+    third.ctl(*restore, '-y')
     assert trio.names() == 'page'
     trio.wait_redundant()
     first.wait_status('OK', 90)
+
+
+@release
+@pytest.mark.parametrize('has_all_backups', [True, False])
+def test_a_person_may_begin_an_empty_site(new_server: NewServer, backup: Path,
+                                          has_all_backups: bool) -> None:
+    trio, message = lost_site(new_server, backup, has_all_backups)
+    if has_all_backups:
+        accept = advised(message, 'empty site, run `neoctl resume --accept-data`', 'admission.py')
+    else:
+        accept = advised(message, 'empty site, run `neoctl resume --accept-data`', 'membership.py')
+    trio.servers[2].ctl(*accept, '-y')
+    trio.edit('new')
+    assert trio.names() == 'new'
+    trio.servers[0].wait_status('OK', 90)
 
 
 @release
@@ -259,7 +289,8 @@ def test_two_volumes_are_lost(new_server: NewServer, backup: Path, restorer: int
     trio = site(new_server, backup)
     first, second, third = trio.servers
     trio.lose(first, second)
-    third.wait_status('If the earlier volumes are lost, run `neoctl restore --in-place`')
+    status = third.wait_status('If the earlier volumes are lost')
+    restore = advised(status, 'earlier volumes are lost, run `neoctl restore --in-place`')
     if empties_third:
         trio.lose(third)
     make_silent(backup)
@@ -267,7 +298,7 @@ def test_two_volumes_are_lost(new_server: NewServer, backup: Path, restorer: int
     if not empties_third:
         assert 'would be set aside on the volume of each' in server.ctl('restore', status=1)
         assert not kept(third)
-    said = server.ctl('restore', '--in-place', '-y')
+    said = server.ctl(*restore, '-y')
     assert trio.names() == 'page'
     if not empties_third:
         aside, = kept(third)

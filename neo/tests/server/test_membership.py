@@ -10,7 +10,9 @@ from ...server.membership import (Absent, Member, Running, Standing, View, has_l
 
 SITE, NEW, THIRD = b'site' * 4, b'new!' * 4, b'3rd!' * 4
 MASTERS = tuple(Address(host, 10000) for host in 'abc')
-EMPTY = ServerState('main', MASTERS, None, True, PlaceState.UNKNOWN, '', False, False, '', '', 0, 0)
+EMPTY = ServerState('main', MASTERS, cluster_id=None, awaits_restore=True, is_growing=False,
+                    place=PlaceState.UNKNOWN, directory='', is_busy=False, is_held=False,
+                    set_aside='', obstacle='', size=0, free=0)
 SILENT = Absent('c', 'timed out')
 
 
@@ -27,7 +29,8 @@ def old(host: str, is_running: bool = True, **fields: Any) -> Member:
     return member(host, is_running, **{'cluster_id': SITE, 'awaits_restore': False, **fields})
 
 
-def view(own: Member, *others: Member | Absent, **fields: Any) -> View:
+def view(own: Member, *others: Member | Absent, is_growing: bool = False, **fields: Any) -> View:
+    own = own._replace(state=own.state._replace(is_growing=is_growing))
     return View(own, tuple(other for other in others if isinstance(other, Member)),
                 tuple(other for other in others if isinstance(other, Absent)), **fields)
 
@@ -75,9 +78,12 @@ def test_a_new_volume_has_the_site_once_it_belongs_to_its_cluster() -> None:
     site = Running(SITE, has_data=True, admits=True)
     assert not stands(member('a', place=PlaceState.OWN), old('b'), old('c'), cluster=site).has_site
     joined = member('a', cluster_id=SITE, place=PlaceState.TAKEN)
-    assert stands(joined, old('b', False), SILENT).has_site
-    assert not stands(joined, old('b', False, cluster_id=THIRD), SILENT).has_site
-    assert stands(member('a', cluster_id=SITE, place=PlaceState.OWN), SILENT, SILENT).has_site
+    closed = Running(SITE)
+    assert stands(joined, old('b'), SILENT, cluster=closed).has_site
+    assert not stands(joined, old('b', False), SILENT).has_site
+    assert not stands(joined, old('b', False, cluster_id=THIRD), SILENT, cluster=closed).has_site
+    with_backup = member('a', cluster_id=SITE, place=PlaceState.OWN)
+    assert stands(with_backup, SILENT, SILENT, cluster=closed).has_site
 
 
 def test_a_new_volume_does_not_depend_on_the_admin_nodes_of_the_others() -> None:
@@ -155,6 +161,12 @@ def test_a_lost_majority_names_the_restore_once_a_start_would_have_ended() -> No
     assert not has_lost_majority(view(old('a', False), member('b')))
 
 
+@pytest.mark.parametrize('first', [old('a', False, is_growing=True),
+                                   old('a', False, masters=MASTERS[:1])])
+def test_newcomers_are_no_lost_volumes(first: Member) -> None:
+    assert not has_lost_majority(view(member('b'), first, member('c')))
+
+
 def test_empty_volumes_that_form_no_cluster_say_why() -> None:
     empty = view(member('a'), member('b'), member('c'), has_waited=True)
     assert not has_lost_majority(empty) and 'restore --in-place' in standing(empty, '').why_down
@@ -167,9 +179,9 @@ def test_only_the_server_of_the_primary_warns_of_one_copy() -> None:
     members = old('a'), old('b'), old('c')
     cluster = Running(SITE, primary='a')
     warning, = stands(*members, cluster=cluster).problems
-    assert 'Run `neoctl set replicas 1 && neoctl tweak`' in warning
+    assert 'Run `neoctl set replicas 1`' in warning
     warning, = stands(*members, cluster=replace(cluster, has_pending=True)).problems
-    assert 'Run `neoctl add all && neoctl set' in warning
+    assert 'Run `neoctl add all`, `neoctl set' in warning
     assert not stands(*members, cluster=replace(cluster, copies=2)).problems
     assert not stands(*members, cluster=replace(cluster, primary='b')).problems
     assert not stands(*members, cluster=cluster, is_growing=True).problems
