@@ -52,7 +52,7 @@ AWS_CONFIG_FILE: /run/secrets/neo-backup/backup-aws.conf
 
 {{/* Why a release with fewer pods is refused. Takes the name of a claim that would be left out. */}}
 {{- define "neo.wouldShrink" -}}
-this would shrink the site, because the claim {{ . }} belongs to a pod that would no longer run. Nothing was changed. Keep `replicas: 3`, or roll back to a revision that has it
+this would shrink the site, because the claim {{ . }} belongs to a pod that would no longer run. Nothing was changed. Keep `replicas: 3`
 {{- end -}}
 
 {{/* What the `restricted` profile asks of a pod, and the values that place it. */}}

@@ -83,7 +83,10 @@ spec:
                           --oauth2-bearer "$(cat $account/token)" $api/persistentvolumeclaims/$claim)
                       case $status in
                           404) continue 2 ;;
-                          200) echo {{ include "neo.wouldShrink" "'$claim'" | squote }}; exit 1 ;;
+                          200) echo {{ include "neo.wouldShrink" "'$claim'" | squote }}
+                               echo 'If this was a rollback, Helm now refuses upgrades until you' \
+                                   'roll back to the revision that `helm history` shows as deployed'
+                               exit 1 ;;
                       esac
                       sleep 2
                   done

@@ -1,4 +1,6 @@
 """What the operator does on purpose. No commit may fail meanwhile."""
+import json
+
 import yaml
 
 from ..mishaps import expect
@@ -50,8 +52,13 @@ def try_to_shrink(site: Site) -> None:
     site.expect_refusal('helm rollback neo 1', 'neo-no-shrinking')
     expect(SHRINKING in site.kubernetes.run('kubectl logs job/neo-no-shrinking'),
            'the job has failed for another reason')
+    deployed, = [str(entry['revision']) for entry in
+                 json.loads(site.kubernetes.run('helm history neo --output json'))
+                 if entry['status'] == 'deployed']
+    way_out = site.lab.manual.quoted(PAGE, GROW, 'helm rollback neo')
+    site.kubernetes.type(way_out.replace('REVISION', deployed))
+    site.follow(UPDATE)
     expect(site.kubernetes.get('statefulset/neo')['spec'] == before, 'the StatefulSet has changed')
-    site.follow(UPDATE)     # Helm must still accept the right values
 
 
 def drain(site: Site) -> None:
