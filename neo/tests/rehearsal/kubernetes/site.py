@@ -98,10 +98,13 @@ class Site:
 
     # -- the backup -------------------------------------------------------------------------------
     def writer(self) -> str:
-        """Return the pod that writes the backup. Only that one keeps this file."""
+        """Return the pod that writes the backup. Only that one keeps a claim in this file."""
+        def has_claim(pod: str) -> bool:
+            script = 'kubectl exec %s -- grep : backup-writer.json' % pod
+            return not self.kubernetes.workstation.attempt(script)[0]
+
         def find() -> None:
-            found[:] = [pod for pod in PODS if 'backup-writer.json'
-                        in self.kubernetes.run('kubectl exec %s -- ls' % pod).split()]
+            found[:] = filter(has_claim, PODS)
             expect(len(found) == 1, 'the writers of the backup are %s' % found)
         found: list[str] = []
         wait_until(find)
