@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 from ..mishaps import expect
-from .site import PODS, Site
+from .site import PAGE, PODS, Site
 
 REPLACE = 'Replace a dead node or a lost volume'
 BACKUP_PAUSE = 90.0     # seconds
@@ -60,8 +60,10 @@ def lose_a_volume(site: Site) -> None:
         site.follow(REPLACE, 1)
         node.replace_disk()
         node.boot()
+        site.wait_for_servers()
         site.follow(REPLACE, 2)
         site.expect_ok()
+    site.kubernetes.type(site.lab.manual.quoted(PAGE, REPLACE, 'kubectl exec'))
     # Without another pod, some objects are only on the new volume.
     other = site.kubernetes.node_of('neo-2')
     with site.application.undisturbed('the power cut after the replacement'):
