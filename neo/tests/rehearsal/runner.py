@@ -28,6 +28,7 @@ PARTS = {
     'bare': 'bare:rehearse',
     'containers': 'containers:rehearse',
     'stack': 'stack.story:rehearse',
+    'swarm': 'swarm.story:rehearse',
     'kubernetes': 'kubernetes.story:rehearse',
     'pods': 'pods:rehearse',
     'systemd': 'systemd:rehearse',

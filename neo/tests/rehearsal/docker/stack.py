@@ -1,15 +1,13 @@
 """One deployed stack, and the operator who edits its file and types the manual's commands."""
 import json
 import re
-import shlex
-import time
 from collections.abc import Iterator
 from contextlib import contextmanager
-from datetime import UTC, datetime
 from typing import Any, NamedTuple
 
 import yaml
 
+from .. import terminal
 from ..lab import wait_until
 from ..mishaps import expect
 from .engine import PROJECT, Engine
@@ -20,17 +18,11 @@ DEPLOY_TIMEOUT = 300
 NEXT_RELEASE = '''rm -rf /srv/next && git clone --quiet REPOSITORY /srv/next && cd /srv/next &&
 sed -i "/^__version__/s/'$/+next'/" neo/own_version.py &&
 docker build --quiet -t %s -f deploy/container/Containerfile .'''
-DIALOG = '/run/dialog'
-KEYBOARD = '/run/keyboard'
 
 
 class Container(NamedTuple):
     name: str
     node: Engine
-
-
-def time_argument(moment: float) -> str:
-    return shlex.quote(datetime.fromtimestamp(moment, UTC).strftime('%F %T +00:00'))
 
 
 class Stack:
@@ -83,32 +75,10 @@ class Stack:
         """Return the output of a command that must fail."""
         return self.type('if %s; then false; fi' % command)
 
-    def converse(self, command: str, stop_applications: str) -> str:
+    def converse(self, command: str, stop_applications: str = '') -> str:
         """Run a command on a terminal, and do what it asks for. Return the dialog."""
-        machine = self.swarm.manager.machine
-        command = self.fill_in(command)
-        self.lab.say('%s# %s' % (machine.name, command))
-        began = time.monotonic()
-        machine.run('true >%s; rm -f %s; mkfifo %s' % (DIALOG, KEYBOARD, KEYBOARD))
-        terminal = machine.start('timeout 600 script -qefc %s %s <>%s >/dev/null'
-                                 % (shlex.quote(command), DIALOG, KEYBOARD))
-        dialog = machine.path(DIALOG)
-        has_stopped = False
-        answers = 0
-        while terminal.poll() is None:
-            text = dialog.read_text()
-            if 'stop the applications now' in text and not has_stopped:
-                self.type(stop_applications)
-                has_stopped = True
-            if text.count('(yes/no)') > answers:
-                machine.run('echo yes >' + KEYBOARD)
-                answers += 1
-            time.sleep(0.2)
-        terminal.communicate()
-        text = re.sub(r'\n+', '\n' + ' ' * 12, dialog.read_text())
-        self.lab.say('after %.0f s: %s' % (time.monotonic() - began, text))
-        expect(not terminal.returncode, 'the command exited with %d' % terminal.returncode)
-        return text
+        return terminal.converse(self.lab, self.swarm.manager.machine, self.fill_in(command),
+                                 lambda: self.type(stop_applications))
 
     def scale(self, service: str, replicas: int) -> None:
         self.type('timeout %d docker service scale %s_%s=%d >/dev/null'
