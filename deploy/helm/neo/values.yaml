@@ -12,7 +12,7 @@ imagePullSecrets: []
 secret: neo
 
 backup:
-  # s3://BUCKET/PREFIX, which only this site uses. With `none`, the site has no backup.
+  # s3://BUCKET/PREFIX, which only this site uses. With `none`, the site has no backup, and warns.
   url: ""
   # An existing Secret with the keys `backup.key` and `backup-aws.conf`.
   secret: neo-backup

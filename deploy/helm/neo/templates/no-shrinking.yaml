@@ -85,7 +85,7 @@ spec:
                           404) continue 2 ;;
                           200) echo {{ include "neo.wouldShrink" "'$claim'" | squote }}
                                echo 'If this was a rollback, Helm now refuses upgrades until you' \
-                                   'roll back to the revision that `helm history` shows as deployed'
+                                   'roll back to the latest revision with three pods'
                                exit 1 ;;
                       esac
                       sleep 2

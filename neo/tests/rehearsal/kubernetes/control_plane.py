@@ -2,7 +2,7 @@
 import json
 import secrets
 
-from ..cache import call
+from ..cache import call, require
 from ..lab import Lab, wait_until
 from ..machine import Machine
 from .programs import in_background
@@ -66,6 +66,7 @@ class ControlPlane:
         self._token = secrets.token_hex()
         self._cert = lab.directory / 'kubernetes.crt'
         self._key = lab.directory / 'kubernetes.key'
+        require('openssl', 'openssl')
         call('openssl', 'req', '-x509', '-newkey', 'rsa:2048', '-nodes', '-subj', '/CN=rehearsal',
              '-addext', 'subjectAltName=IP:%s,IP:10.96.0.1' % self.address,
              '-keyout', self._key, '-out', self._cert)
