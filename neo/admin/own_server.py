@@ -14,11 +14,16 @@ from ..protocol.types import ErrorCode, NodeKind, NodeState, Reach, ServerOrder,
 
 @dataclass
 class OwnServer:
-    """The neoserver that runs this admin node.  `why_down` is what it knows about a cluster that
-    does not start."""
+    """The neoserver that runs this admin node.  Its volume has the cluster `cluster_id`, if any.
+    `why_down` is what it knows about a cluster that does not start."""
     pass_on: Callable[[ServerOrder], None]
+    cluster_id: bytes | None
     state: ServerState | None = None
     why_down: str = ''
+
+    def is_stranger(self, cluster_id: bytes | None) -> bool:
+        """The server's backup and its commands must not reach another cluster of the same name."""
+        return self.cluster_id is not None and cluster_id not in (None, self.cluster_id)
 
 
 def _state_of(admin: Any) -> ServerState:
@@ -33,9 +38,9 @@ def _state_of(admin: Any) -> ServerState:
 @handles(DescribeServer, sender=NodeKind.CTL)
 def describe_server(admin: Any, peer: Peer, packet: DescribeServer, request_id: int) -> None:
     state = _state_of(admin)
-    # An admin node follows any primary of the same name.
     is_running = admin.is_served() and admin.cluster_id == state.cluster_id
-    admin.answer(peer, request_id, DescribeServer.Answer(state, is_running))
+    admits = is_running and admin.latest().refusal is None
+    admin.answer(peer, request_id, DescribeServer.Answer(state, is_running, admits))
 
 
 @handles(OrderServer, sender=NodeKind.CTL)

@@ -15,6 +15,10 @@ MASTER = NodeKind.MASTER
 
 @handles(Identify.Answer, sender=MASTER)
 def accepted(admin, peer, answer, context):
+    if admin.server and admin.server.is_stranger(answer.cluster_id):
+        admin.close(peer)
+        admin.away('it belongs to another cluster than the volume of this server')
+        return
     admin.accept(peer, MASTER, answer.id)
     admin.primary, admin.id = peer, answer.your_id
     admin.cluster_id, admin.history = answer.cluster_id, answer.history

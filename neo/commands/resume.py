@@ -1,5 +1,6 @@
 """`neoctl resume` and `set staging`: returning to normal after a restore or a rollback."""
 import sys
+import time
 from collections.abc import Iterator
 
 from ..local import control
@@ -7,7 +8,9 @@ from ..protocol.packets import ResumePolicies, UnmarkStaging
 from ..runtime.ask import NoAnswer
 from .base.arguments import argument, flag
 from .base.command import ClusterCommand, Output, Result, Risk
+from .base.connection import REPEAT
 
+ADMISSION = 25.0                # seconds in which the other servers learn of a decision
 NEW_SITE = ('the data of this volume would become the site, in place of that in %s. This server'
             ' would continue that backup, whose earlier times stay restorable. If it is the backup'
             ' of production, and this is a copy, do not go on')
@@ -34,6 +37,7 @@ class Resume(ClusterCommand):
 
     server: str | None = None           # the directory of a neoserver that awaits this decision
     takeover = ''
+    has_peers = False
 
     def prepare(self) -> None:
         options = self.general_options
@@ -46,6 +50,7 @@ class Resume(ClusterCommand):
                 self._check_not_empty(why, facts['place'])
             if facts['needs_decision']:
                 self.server = directory
+                self.has_peers = bool(facts.get('peers'))
                 question = NEW_BACKUP if facts.get('has_lost_backup') else NEW_SITE
                 self.takeover = question % facts['place'] if facts['place'] else NO_PLACE
 
@@ -77,10 +82,20 @@ class Resume(ClusterCommand):
         print('Checking that no other server is writing the backup. That can take a minute',
               file=sys.stderr)
         outcome = _ask_server(self.server, control.ACCEPT)
+        if self.has_peers:
+            self._wait_for_admission()
         text = outcome['result']
         if answer.changes:
             text = '%s; %s' % (answer.message, text)
         return Result({'message': text}, [text], status=0 if outcome['is_backed_up'] else 1)
+
+    def _wait_for_admission(self) -> None:
+        """The server of the primary admits applications, and that may be another one."""
+        until = time.monotonic() + ADMISSION
+        while refusal := self.cluster.describe().refusal:
+            if time.monotonic() > until:
+                raise NoAnswer('this server has accepted the data, but ' + refusal.text)
+            time.sleep(REPEAT)
 
     def _plan(self) -> ResumePolicies.Answer:
         return self.cluster.ask_when_ready(ResumePolicies(True, None, self.accept_data))

@@ -462,13 +462,13 @@ a `site`: it has had `token` at `beat`, and may have `next_token`.  `rival` says
 another cluster it has seen since.""",
                      site=Name, beat=Count, token=Label, next_token=Label, rival=Label)
 ServerState = Struct('ServerState', """What a neoserver says about itself.  Its volume has the
-cluster `cluster_id`, and `awaits_restore` until applications may connect.  It `is_growing` until it
-has added the other members.  `directory` identifies the backup in its directory, if it has one.  It
-`is_busy` with a command, and `is_held` while it keeps its master and storage stopped.  `set_aside`
-is the directory of their files between two orders, and `obstacle` says why those cannot move.  Its
-disk has `size` bytes.""",
-                     cluster=Name, masters=List(Address, limits.MAX_MASTERS),
-                     cluster_id=Optional(Uuid), awaits_restore=Bool, is_growing=Bool,
+cluster `cluster_id`, which keeps so many `copies`, and `is_sole` if that has no other master.  It
+`awaits_restore` until applications may connect, and `is_growing` until it has added the other
+members.  `directory` identifies the backup in its directory, if it has one.  It `is_busy` with a
+command, and `is_held` while it keeps its master and storage stopped.  `set_aside` is the directory
+of their files between two orders, and `obstacle` says why those cannot move.  Its disk has `size`
+bytes.""", cluster=Name, masters=List(Address, limits.MAX_MASTERS), cluster_id=Optional(Uuid),
+                     copies=Count, is_sole=Bool, awaits_restore=Bool, is_growing=Bool,
                      place=PlaceStateType, directory=Label, is_busy=Bool, is_held=Bool,
                      set_aside=Text, obstacle=Text, size=Count, free=Count)
 Staging = Struct('Staging', """The mark of a staging copy: its `source`, and the `time` at which its

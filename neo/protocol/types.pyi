@@ -608,6 +608,8 @@ class ServerState(NamedTuple):
     cluster: str
     masters: tuple[Address, ...]
     cluster_id: bytes | None
+    copies: int
+    is_sole: bool
     awaits_restore: bool
     is_growing: bool
     place: int

@@ -79,7 +79,7 @@ def _open_volume(found: Settings) -> Volume:
         _check_ports(found)
         volume.open(found.cluster)
     volume.finish_moves()
-    volume.note_list(bool(found.peers))
+    volume.note_list(has_several=len(found.masters) > 1)
     volume.write_conf(in_effect(found, volume).conf())
     host, port = found.bind
     reach_directly(found.host, control.node_ports(port), host)
@@ -129,6 +129,7 @@ class Processes:
         def attach(options: Namespace, master: Any, loop: Loop) -> None:
             metrics.listen(options, master, loop)
             notices.attach_to_master(master, loop, channel)
+            master.links.outlasts_refusals = bool(self._settings.peers)
         return int(run_daemon(MASTER, '', self._arguments(MASTER), neomaster.check,
                               neomaster.make, attach))
 
@@ -140,6 +141,7 @@ class Processes:
         def make(options: Namespace, address: tuple[str, int]) -> Any:
             storage = neostorage.make(options, address)
             storage.set_timer('memory', 0., release_memory)
+            storage.masters.outlasts_refusals = True
             return storage
 
         def failed(error: Exception) -> None:
@@ -151,7 +153,7 @@ class Processes:
     def _admin(self, channel: Channel) -> int:
         def attach(options: Namespace, admin: Any, loop: Loop) -> None:
             neoadmin.listen(options, admin, loop)
-            notices.attach_to_admin(admin, loop, channel)
+            notices.attach_to_admin(admin, loop, channel, self._volume.cluster().id)
         return int(run_daemon(ADMIN, '', self._arguments(ADMIN), neoadmin.check,
                               neoadmin.make, attach))
 

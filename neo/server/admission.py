@@ -26,7 +26,8 @@ AWAITED = (REFUSED + 'this volume is new, and the site is in the backup %(place)
 AWAITED_BY_ALL = (REFUSED + 'all volumes are new, and the site is in the backup %(place)s. If its'
                   ' own volumes are lost, run `neoctl restore --in-place`. To begin an empty'
                   ' site, run `neoctl resume --accept-data`. For a staging copy, %(staging)s')
-ASKING = REFUSED + 'this volume is new, and the other servers are being asked about the site'
+ON_ALL_SERVERS = '. A return to the earlier files works only if all servers return to theirs'
+ASKING = REFUSED + 'the other servers are being asked about the site'
 SUPERSEDED = (REFUSED + 'another volume has continued the backup in %(place)s, so this one is'
               ' outdated, or a copy. If the site has moved to another machine, start the server'
               ' there. To get the latest data here, run `neoctl restore --in-place`. To keep'
@@ -56,8 +57,8 @@ def with_file(text: str, neoctl: str) -> str:
 
 class Admission:
     """A volume that has no database when this is created awaits a restore, unless the backup turns
-    out to have no site.  With several members, `membership.standing` decides that, and gives the
-    `refusal_of_group`.  `directory` identifies the backup, if that is in a directory."""
+    out to have no site.  With several members, `membership.standing` decides that.
+    `directory` identifies the backup, if that is in a directory."""
 
     def __init__(self, settings: Settings, volume: Volume, now: float) -> None:
         self._backup = settings.backup
@@ -70,8 +71,10 @@ class Admission:
         self._has_admitted = False
         self._has_peers = bool(settings.peers)
         self._is_free = self._is_own = False            # the place, as the job has reported it
-        self.refusal_of_group = self.directory = ''
-        if self._has_peers and not (volume.has_database and volume.cluster_id()):
+        self._refusal_of_group = self.directory = ''
+        # A server that runs alone may be the earlier volume of a site that was restored on three.
+        self._asks_until = now + FIRST_LOOK if self._has_peers and volume.is_growing else -inf
+        if self._has_peers and not (volume.has_database and volume.cluster().id):
             volume.await_restore()      # even without a backup: another member may have one
         elif self._backup is None:
             if not (self._has_peers or volume.was_set_aside):   # or else an empty site would open
@@ -112,6 +115,11 @@ class Admission:
         if self._verdict or self._problem:
             self._looks_until = -inf
 
+    def follow_group(self, refusal: str) -> None:
+        """Take note that the other members were asked."""
+        self._refusal_of_group = refusal
+        self._asks_until = -inf
+
     def admit(self) -> None:
         """A person has restored or accepted the data.  The next job looks at the backup again."""
         self._volume.end_wait()
@@ -121,6 +129,18 @@ class Admission:
         self._verdict = None
         self._is_free = self._is_own = False
         self._problem = ''
+
+    def join(self) -> bool:
+        """The cluster of this new volume has the site, but that may be outdated.  Return whether
+        the next job has to look at the backup."""
+        self._volume.end_wait()
+        self.awaits_restore = False
+        if self._backup is None or self._is_free or self._is_own:
+            return False
+        self._looks_until = self._now + FIRST_LOOK
+        self._verdict = None
+        self._problem = ''
+        return True
 
     def begin_again(self) -> None:
         """The files of the nodes were set aside."""
@@ -149,6 +169,10 @@ class Admission:
         return self._now < self._looks_until
 
     @property
+    def _is_asking(self) -> bool:
+        return self._now < self._asks_until
+
+    @property
     def _is_held(self) -> bool:
         return self._verdict in (Verdict.WATCH, Verdict.OUTDATED) and not self._has_admitted
 
@@ -174,13 +198,15 @@ class Admission:
         """Whether it refuses applications only until the job has reported."""
         has_report = self._verdict or self._problem or self._backup is None
         if self._has_peers:
-            has_report = self.refusal_of_group
-        return self._is_looking or self.awaits_restore and not has_report
+            has_report = self._refusal_of_group
+        return self._is_looking or self._is_asking or self.awaits_restore and not has_report
 
     def refusal(self) -> str:
         """Return why applications cannot connect, or ''."""
         if self.awaits_restore and (why := self._volume.why_emptied(bool(self._backup))):
-            return REFUSED + why
+            return REFUSED + why + ON_ALL_SERVERS * self._has_peers
+        if self._is_asking:
+            return ASKING
         if self.awaits_restore and self._has_peers:
             return self._refusal_as_member()
         if self._backup is None:
@@ -194,13 +220,13 @@ class Admission:
         return self._text(LOOKING) if self.is_undecided else ''
 
     def _refusal_as_member(self) -> str:
-        if not self.refusal_of_group:
+        if not self._refusal_of_group:
             return ASKING
         if self.place is PlaceState.TAKEN:
             return self._text(AWAITED_BY_ALL)
         if self.place is PlaceState.UNREADABLE:
             return self._text(UNREADABLE)
-        return REFUSED + self.refusal_of_group
+        return REFUSED + self._refusal_of_group
 
     def problem(self) -> str:
         """Return why the site is not being backed up, or ''."""

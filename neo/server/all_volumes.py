@@ -11,15 +11,17 @@ from ..restoring import room
 from ..runtime.ask import NoAnswer
 from ..runtime.network.host_addresses import Address
 from .members import Members
-from .membership import View, has_lost_majority, hosts, why_not_together
+from .membership import View, has_every_copy, has_lost_majority, hosts, why_not_together
 from .new_files import Disks
 
 STOPPING = 150.0                # seconds in which a server stops its nodes, or kills them
 POLL = .2
 START_IT = ('%s. Start every server of NEO_MASTERS, with an empty volume if its own is lost, and'
             ' repeat this command')
-STILL_RUNNING = ('the site is running on %s, so a restore would lose commits. If this server cannot'
-                 ' join it, give it an empty volume. To go back in time, run this command there')
+STILL_RUNNING = ('the site is running on %s, so a restore would lose commits. The status of this'
+                 ' server says why it has not joined. To go back in time, run this command there')
+CAN_START = ('the remaining volumes have a copy of all data, which is newer than the backup. Run'
+             ' `neoctl start --force` instead')
 UNLISTED = ('the cluster also has nodes on %s, whose copies a restore must not ignore: see'
             ' "Emergencies on several machines" in docs/growing.md')
 
@@ -43,12 +45,16 @@ class AllVolumes:
 
     def why_down(self) -> str:
         view = self.view()
-        empty = [member for member in view.members if member.state.cluster_id is None]
-        if empty:
-            return 'empty volumes on ' + hosts(empty)
+        if view.empty:
+            return 'empty volumes on ' + hosts(view.empty)
         return self._members.describe_cluster().reason or 'it is starting'
 
-    def why_incomplete(self) -> str | None:
+    def why_not_begin(self) -> str | None:
+        """A running site is restored without its absent members, but a lost one is not."""
+        own = self._members.describe(self._members.own).state
+        return self._why_incomplete() if own.awaits_restore or own.is_held else None
+
+    def _why_incomplete(self) -> str | None:
         """Return why the members cannot be restored together, whatever their files are."""
         view = self._view = self.view()
         if view.running_strangers:
@@ -61,15 +67,18 @@ class AllVolumes:
 
     def obstacle(self, may_be_running: bool) -> str | None:
         """Return why the files have to stay where they are."""
-        if why := self.why_incomplete():
+        if why := self._why_incomplete():
             return why
-        assert self._view is not None
-        running = [peer for peer in self._view.peers if peer.is_running]
+        view = self._view
+        assert view is not None
+        running = [peer for peer in view.peers if peer.is_running]
         if running and not may_be_running:
             return STILL_RUNNING % hosts(running)
+        if has_lost_majority(view) and has_every_copy(view) and self._members.can_force():
+            return CAN_START
         if unlisted := self._unlisted(self._members.describe_cluster()):
             return UNLISTED % ', '.join(unlisted)
-        for member in self._view.members:
+        for member in view.members:
             if member.state.obstacle:
                 return 'on the server %s, %s' % (member.host, member.state.obstacle)
         return None
@@ -94,10 +103,22 @@ class AllVolumes:
         masters = self._members.own, *self._members.peers
         for master, member in zip(masters, self._view.members):
             state = self._order(master, ServerOrder.SET_ASIDE, member.state.cluster_id)
-            if member.state.cluster_id is not None:
-                note(member.host, Path(state.set_aside))
+            note(member.host, Path(state.set_aside))
         for master in masters:
             self._order(master, ServerOrder.BEGIN, None)
+
+    def wait_admitting(self, seconds: float) -> str:
+        """Return why applications cannot connect after so many seconds, or ''.  Every member has to
+        know of the restore, because the one that has run it may fail next."""
+        until = time.monotonic() + seconds
+        while True:
+            view = self.view()
+            is_open = view.cluster is not None and view.cluster.admits
+            if is_open and not any(member.state.awaits_restore for member in view.members):
+                return ''
+            if time.monotonic() >= until:
+                return '' if is_open else 'it admits no applications yet: see the status'
+            time.sleep(POLL)
 
     def _order(self, master: Address, order: ServerOrder, cluster_id: bytes | None) -> ServerState:
         """Repeat it until it shows: the admin node restarts meanwhile."""

@@ -14,7 +14,7 @@ from logging import INFO, WARNING
 
 from ..backup.backup import CHORES
 from ..backup.jobs.backing_up import BackupRequest
-from ..backup.store.errors import BackupError
+from ..backup.store.errors import BackupError, Busy
 from ..cluster.formatting import size_text
 from ..history.errors import reason
 from ..local.forked import Channel
@@ -85,6 +85,8 @@ class BackupJob:
 
     def _explained(self, error: Exception) -> str:
         text = reason(error)
+        if isinstance(error, Busy):
+            return text + '. If it is the previous writer of this cluster, it stops by itself'
         place = self._settings.place
         if os.path.isdir(place) and not os.access(place, os.R_OK | os.W_OK | os.X_OK):
             if not os.statvfs(place).f_flag & os.ST_RDONLY:

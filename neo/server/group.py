@@ -1,17 +1,21 @@
 """What the supervisor knows about its server as one of several members, and tells them."""
 import os
+import time
 from contextlib import suppress
+from math import inf
 
 from ..configuration.conf_syntax import UsageError
 from ..local.control import Message
 from ..protocol.limits import MiB
 from ..protocol.types import Address, ServerState
 from .admission import Admission
-from .membership import Standing
+from .membership import ALONE, Standing
 from .settings import Settings
-from .volume import Volume
+from .volume import SavedCluster, Volume
 
 FREE_STEP = 4 * MiB             # the admin node gets a message for each change of the state
+CHECK_AGAIN = 5.0               # seconds for which the state shows why the files could not move
+SHORT_LIST = 'NEO_MASTERS names only this server, but its cluster has others, which it may need'
 FULL = ('the disk of %s is full, so the files may well be intact. First free some space there, or'
         ' enlarge it')
 
@@ -29,13 +33,15 @@ class Group:
         self._settings = settings
         self._volume = volume
         self._admission = admission
-        self._cluster_id: bytes | None = None
+        self._saved = SavedCluster()
         self._version: tuple[int, int] | None = None
         self.standing = Standing()
         self.growth = ''
+        if volume.is_growing and not settings.peers:
+            self.growth = ALONE % ('NEO_MASTERS lacks its own name, ' + settings.host)
         self.set_aside = ''
-        self.why_unmovable = ''
-        self.check_movable()
+        self._why_unmovable = ''
+        self._check_again_at = 0.0
 
     @property
     def is_held(self) -> bool:
@@ -45,16 +51,23 @@ class Group:
     @property
     def has_joined(self) -> bool:
         """A newcomer must not take the turn to write the backup."""
-        return not self._settings.peers or self.cluster_id is not None
+        if not self._settings.peers or self.standing.has_copies:
+            return True
+        return self._cluster().id is not None
 
-    @property
-    def cluster_id(self) -> bytes | None:
-        """That of the volume.  A forced start may change it."""
+    def _cluster(self) -> SavedCluster:
         version = self._volume.version_of_state()
         if version != self._version:
             self._version = version
-            self._cluster_id = self._volume.cluster_id()
-        return self._cluster_id
+            self._saved = self._volume.cluster()
+        return self._saved
+
+    @property
+    def short_list(self) -> str:
+        """A hint for the time when the cluster is down.  A running one may be growing by hand."""
+        cluster = self._cluster()
+        is_short = self._settings.is_alone and cluster.id is not None and not cluster.is_sole
+        return SHORT_LIST if is_short else ''
 
     def report(self, message: Message) -> None:
         """Take note of what the job has found.  Raises OSError."""
@@ -62,7 +75,7 @@ class Group:
             return
         self.standing = Standing(*message['standing'])
         self.growth = message['growth']
-        self._admission.refusal_of_group = self.standing.refusal
+        self._admission.follow_group(self.standing.refusal)
         if message['has_grown'] and self._volume.is_growing:
             self._volume.write_conf(self._settings.conf())
             self._volume.end_growth()
@@ -70,7 +83,8 @@ class Group:
     def begin_again(self) -> None:
         """The files of the nodes were set aside, which also ends a growth."""
         self.standing = Standing()
-        self.growth = self._admission.refusal_of_group = ''
+        self.growth = ''
+        self._admission.follow_group('')
         with suppress(OSError):         # one master is enough for the commands
             self._volume.write_conf(self._settings.conf())
 
@@ -78,20 +92,32 @@ class Group:
         settings = self._settings
         disk = os.statvfs(self._volume.path)
         free = disk.f_bavail * disk.f_frsize
+        cluster = self._cluster()
+        admission = self._admission
         return ServerState(
             settings.cluster, tuple(Address(*master) for master in settings.masters),
-            self.cluster_id, self._admission.awaits_restore, self._volume.is_growing,
-            self._admission.place, self._admission.directory, is_busy, self.is_held, self.set_aside,
-            self._obstacle(), disk.f_blocks * disk.f_frsize, free - free % FREE_STEP)
+            cluster_id=cluster.id, copies=cluster.copies, is_sole=cluster.is_sole,
+            awaits_restore=admission.awaits_restore, is_growing=self._volume.is_growing,
+            place=admission.place, directory=admission.directory, is_busy=is_busy,
+            is_held=self.is_held, set_aside=self.set_aside, obstacle=self._obstacle(),
+            size=disk.f_blocks * disk.f_frsize, free=free - free % FREE_STEP)
 
     def check_movable(self) -> bool:
         """Return whether the files can be set aside.  If not, the state says why."""
-        self.why_unmovable = ''
         try:
             self._volume.check_movable()
-        except UsageError as error:
-            self.why_unmovable = str(error)
-        return not self.why_unmovable
+        except (UsageError, OSError) as error:
+            self.note_unmovable(str(error))
+            return False
+        self._why_unmovable = ''
+        self._check_again_at = inf
+        return True
+
+    def note_unmovable(self, why: str) -> None:
+        self._why_unmovable = why
+        self._check_again_at = time.monotonic() + CHECK_AGAIN
 
     def _obstacle(self) -> str:
-        return FULL % self._settings.directory if self._volume.is_full else self.why_unmovable
+        if time.monotonic() >= self._check_again_at:
+            self.check_movable()
+        return FULL % self._settings.directory if self._volume.is_full else self._why_unmovable

@@ -2,11 +2,12 @@
 import os
 
 from ..cluster.monitoring.health import is_restoring
+from ..cluster.table.partition_table import PartitionTable
 from ..commands.base.admins import admin_addresses, admin_protection
 from ..commands.base.connection import settings_by_file
 from ..commands.base.losses import knows_last_tid
 from ..local.control import CONF, TO_ADMIN
-from ..protocol.packets import DescribeCluster, DescribeServer, OrderServer
+from ..protocol.packets import DescribeCluster, DescribeServer, OrderServer, PlanForcedStart
 from ..protocol.types import NodeKind, NodeState, ServerOrder
 from ..runtime.ask import NoAnswer, ask
 from ..runtime.network.host_addresses import Address
@@ -32,7 +33,7 @@ class Members:
     def describe(self, master: Address) -> Member:
         """Raises NoAnswer."""
         answer = ask(self._admin_of(master), DescribeServer(), TIMEOUT, self._protection)
-        return Member(master[0], answer.state, answer.is_running)
+        return Member(master[0], answer.state, answer.is_running, answer.admits)
 
     def order(self, master: Address, order: ServerOrder, cluster_id: bytes | None) -> None:
         """The server acts on it later, if its volume has that cluster.  Raises NoAnswer."""
@@ -43,6 +44,14 @@ class Members:
         answer: DescribeCluster.Answer = ask(self._own_admin, DescribeCluster(), TIMEOUT,
                                              self._protection)
         return answer
+
+    def can_force(self) -> bool:
+        """Return whether a forced start would continue the cluster."""
+        try:
+            plan = ask(self._own_admin, PlanForcedStart(), certificates=self._protection)
+        except NoAnswer:
+            return False
+        return not plan.is_fresh
 
     def view(self) -> View:
         """Raises NoAnswer if this server's own admin node does not answer."""
@@ -66,6 +75,7 @@ def _running(description: DescribeCluster.Answer) -> Running | None:
     if not knows_last_tid(description) or description.table is None:
         return None
     assert description.cluster_id is not None
+    with_copies = PartitionTable.unpack(description.table).storages()
     primaries = [node.address.host for node in description.nodes
                  if node.id == description.primary and node.address]
     return Running(
@@ -75,4 +85,7 @@ def _running(description: DescribeCluster.Answer) -> Running | None:
         primary=''.join(primaries),
         copies=description.table.replicas + 1,
         has_pending=any(node.kind == NodeKind.STORAGE and node.state == NodeState.PENDING
-                        for node in description.nodes))
+                        for node in description.nodes),
+        hosts=frozenset(node.address.host for node in description.nodes
+                        if node.id in with_copies and node.state == NodeState.RUNNING
+                        and node.address))

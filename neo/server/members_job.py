@@ -14,14 +14,13 @@ from ..local.forked import Channel
 from ..runtime.ask import NoAnswer
 from . import growth
 from .members import Members
-from .membership import View, hosts, standing, why_not_grow
+from .membership import ALONE, View, has_grown, hosts, standing, why_not_grow
 
 FIRST_PAUSE = .05               # seconds between two looks; it grows …
 BUSY_PAUSE = 1.0                # … to this while something waits for the result
 IDLE_PAUSE = 10.0
 STARTING = 10.0                 # seconds in which intact members start their cluster
 PROGRESS = 30.0                 # … between two lines about the second copy
-ALONE = 'the site still runs on one server, because %s'
 
 
 class MembersJob:
@@ -58,7 +57,10 @@ class MembersJob:
         view = replace(view, has_waited=time.monotonic() - self._could_start_since > STARTING)
         found = standing(view, self._set_aside_command)
         delay = ''
-        if view.is_growing and view.own_cluster and not (found.gives_way or self._has_added):
+        # A site that refuses applications may be outdated, and is no good beginning for three.
+        is_open = view.own_cluster is not None and view.own_cluster.admits
+        self._has_added |= view.is_growing and has_grown(view)
+        if view.is_growing and is_open and not self._has_added:
             delay = self._grow(view)
         self._channel.send(standing=found, growth=delay and ALONE % delay,
                            has_grown=self._has_added)

@@ -13,12 +13,19 @@ IN_BACKUP = ('this cluster is new, and the site is in the backup of the server %
 UNKNOWN_BACKUP = ('this cluster is new, and the backup of the server %s, which may have the site,'
                   ' cannot be read: see the log there')
 UNKNOWN_MEMBER = ('this cluster is new, and a backup may have the site, but %s. To begin a site'
-                  ' without that server, run `neoctl resume --accept-data`')
+                  ' without that server, run `neoctl resume --accept-data` on %s')
 LOST = ('the volumes of %s are empty, so the cluster cannot start. If the earlier volumes are lost,'
         ' run `neoctl restore --in-place`')
-LEFT_OVER = ('this volume belongs to another cluster than the site on %s, so its master'
-             ' and storage stay stopped. To join that cluster, give this server an empty volume, or'
-             ' set its files aside: run `%s`, and restart the server')
+LEFT_OVER = ('this volume belongs to another cluster than the site on the other servers, so its'
+             ' master and storage stay stopped. To join that site, set the files of this volume'
+             ' aside: run `%s`, and restart the server. If this volume has the real site, stop the'
+             ' other servers instead, and restart this one')
+STRANGER = 'the volume of the server %s belongs to another cluster: see the log there'
+FORCE = ('the volumes of %s are empty, so the cluster cannot start, although the others may have'
+         ' all commits. If the earlier volumes are lost, run `neoctl start --force`')
+INCOMPLETE = ('a new site begins only once all of its servers answer, but %s. If the site is new,'
+              ' and has one server so far, remove the others from NEO_MASTERS: it can grow later')
+ALONE = 'the site still runs on one server, because %s'
 NOT_ADDED = 'this server is added once %s has the same NEO_MASTERS'
 ONE_COPY = ('the site has only one copy, so the loss of one server stops it. %s `neoctl set'
             ' replicas 1`, and then `neoctl tweak`')
@@ -27,10 +34,11 @@ DIRECTORIES = ('%s back up into different directories, so a restore may miss the
 
 
 class Member(NamedTuple):
-    """A server that has answered.  Its volume's cluster `is_running`."""
+    """A server that has answered.  Its volume's cluster `is_running`, and `admits` applications."""
     host: str
     state: ServerState
     is_running: bool = False
+    admits: bool = False
 
 
 class Absent(NamedTuple):
@@ -47,6 +55,7 @@ class Running:
     primary: str = ''                   # its host
     copies: int = 1
     has_pending: bool = False           # storages that wait to be added
+    hosts: frozenset[str] = frozenset()         # of the running storages that have copies
 
 
 @dataclass(frozen=True)
@@ -76,14 +85,27 @@ class View:
         return len(self.members) + len(self.absent)
 
     @property
+    def empty(self) -> list[Member]:
+        return [member for member in self.members if member.state.cluster_id is None]
+
+    @property
+    def of_other_clusters(self) -> list[Member]:
+        return [peer for peer in self.peers
+                if peer.state.cluster_id not in (None, self.own.state.cluster_id)]
+
+    @property
     def strangers(self) -> list[Member]:
         """The peers that belong to another cluster, which has admitted applications."""
-        return [peer for peer in self.peers if not peer.state.awaits_restore
-                and peer.state.cluster_id not in (None, self.own.state.cluster_id)]
+        return [peer for peer in self.of_other_clusters if not peer.state.awaits_restore]
 
     @property
     def running_strangers(self) -> list[Member]:
         return [peer for peer in self.strangers if peer.is_running]
+
+    @property
+    def other_sites(self) -> list[Member]:
+        """The strangers whose cluster admits applications now.  An outdated one does not."""
+        return [peer for peer in self.strangers if peer.admits]
 
 
 class Standing(NamedTuple):
@@ -91,6 +113,8 @@ class Standing(NamedTuple):
     refusal: str = ''                   # why it has to; '' while that is not known yet
     gives_way: bool = False             # its unused cluster is to be set aside, to join the site
     is_left_over: bool = False          # its master and storage are to stay stopped
+    has_copies: bool = False            # its storage has, although its master was never added
+    is_replaceable: bool = False        # the others run the site without it
     why_down: str = ''
     problems: tuple[str, ...] = ()
 
@@ -99,14 +123,19 @@ def standing(view: View, set_aside_command: str) -> Standing:
     """For example, all three volumes are new, and their masters have created a cluster.  It has the
     site once all three servers report that their backups have none."""
     if view.own.state.cluster_id is None:
+        cluster = view.cluster
+        if cluster and view.own.host in cluster.hosts:
+            return Standing(has_site=cluster.has_data and cluster.admits, has_copies=True)
         return Standing(why_down=_why_down(view), problems=_as_newcomer(view))
     if _gives_way(view):
         return Standing(gives_way=True)
     if _is_left_over(view):
-        text = LEFT_OVER % (hosts(view.strangers), set_aside_command)
+        text = LEFT_OVER % set_aside_command
         return Standing(is_left_over=True, why_down=text, problems=(text,))
     if not view.own.state.awaits_restore:
-        return Standing(why_down=_why_down(view), problems=_problems(view))
+        is_replaceable = view.own_cluster is not None and not view.own.state.is_sole
+        return Standing(is_replaceable=is_replaceable, why_down=_why_down(view),
+                        problems=_problems(view))
     if _has_site(view):
         return Standing(has_site=True)
     return Standing(refusal=_refusal(view), why_down=_why_down(view))
@@ -125,20 +154,31 @@ def why_not_together(view: View) -> str:
 
 def why_not_grow(view: View) -> str:
     """Return why the server that ran alone does not add the others yet, or ''."""
-    for peer in view.peers:
-        if peer.state.cluster_id not in (None, view.own.state.cluster_id):
-            return ('the volume of the server %s belongs to another cluster: give it an empty one'
-                    % peer.host)
+    for peer in view.of_other_clusters:
+        return ('the volume of the server %s belongs to another cluster. Unless that is the real'
+                ' site, give it an empty one' % peer.host)
     return why_not_together(view)
+
+
+def has_grown(view: View) -> bool:
+    """Return whether the growth is complete, also if a person has typed its commands."""
+    cluster = view.own_cluster
+    if cluster is None or view.own.state.is_sole:
+        return False
+    return cluster.copies > 1 and len(cluster.hosts) > 1
 
 
 def has_lost_majority(view: View) -> bool:
     """Return whether most of the members are back with empty volumes, beside the rest of a
     cluster.  Beside a server that runs alone, they are newcomers."""
-    if _those(view.members, lambda state: state.is_growing or len(state.masters) == 1):
+    if _those(view.members, lambda state: state.is_sole):
         return False
-    empty = _those(view.members, lambda state: state.cluster_id is None)
-    return view.listed < 2 * len(empty) and len(empty) < len(view.members)
+    return view.listed < 2 * len(view.empty) and len(view.empty) < len(view.members)
+
+
+def has_every_copy(view: View) -> bool:
+    """Return whether the cluster keeps more copies than volumes are empty."""
+    return bool(_those(view.members, lambda state: state.copies > len(view.empty) > 0))
 
 
 def hosts(members: Iterable[Member]) -> str:
@@ -158,10 +198,11 @@ def _has_site(view: View) -> bool:
         return False
     if own.place == PlaceState.OWN or _those(same, lambda state: not state.awaits_restore):
         return True
-    if cluster.has_data and not view.is_growing:
-        # The others may be older releases, separate daemons, or behind a firewall.
-        if cluster.admits or not view.peers:
-            return True
+    if view.is_growing:                 # it decides as a lone server does
+        return own.place <= PlaceState.FREE
+    # The others may be older releases, separate daemons, or behind a firewall.
+    if cluster.has_data and (cluster.admits or not view.peers):
+        return True
     may_have_site = _those(view.members, lambda state: state.place > PlaceState.FREE)
     is_complete = len(same) == len(view.peers) and not view.absent
     return is_complete and not may_have_site
@@ -173,7 +214,7 @@ def _refusal(view: View) -> str:
     if taken := _those(view.members, lambda state: state.place == PlaceState.TAKEN):
         return IN_BACKUP % taken[0].host
     if view.absent:
-        return UNKNOWN_MEMBER % why_not_together(view)
+        return UNKNOWN_MEMBER % (why_not_together(view), view.own.host)
     if unknown := _those(view.members, lambda state: state.place == PlaceState.UNREADABLE):
         return UNKNOWN_BACKUP % unknown[0].host
     return ''
@@ -187,39 +228,43 @@ def _as_newcomer(view: View) -> tuple[str, ...]:
 
 
 # -- two clusters ---------------------------------------------------------------------------------
-def _is_site_elsewhere(view: View) -> bool:
-    """A majority counts even if it cannot tell that it is running: its admin nodes may be connected
-    to the master of this server."""
-    ids = [peer.state.cluster_id for peer in view.strangers]
-    is_majority = any(2 * ids.count(cluster_id) > view.listed for cluster_id in ids)
-    return is_majority or bool(view.running_strangers)
-
-
 def _gives_way(view: View) -> bool:
     """A server that starts alone on an empty volume creates a cluster, which its backup keeps
     closed.  So do all members while the volume with the site is missing."""
     cluster = view.own_cluster
     is_unused = view.has_waited if cluster is None else not cluster.has_data
-    return view.own.state.awaits_restore and is_unused and _is_site_elsewhere(view)
+    return view.own.state.awaits_restore and is_unused and bool(view.other_sites)
 
 
 def _is_left_over(view: View) -> bool:
-    own = view.own
-    if own.is_running or view.is_growing or not _is_site_elsewhere(view):
+    own = view.own.state
+    if _those(view.peers, lambda state: state.cluster_id == own.cluster_id):
         return False
-    return not _those(view.peers, lambda state: state.cluster_id == own.state.cluster_id)
+    if own.is_held:                     # it must not serve while one of the others restarts
+        return bool(view.strangers or view.absent)
+    if own.is_sole and own.place in (PlaceState.UNKNOWN, PlaceState.OWN):
+        return False                    # the backup may show that the others are the leftovers
+    # Such a site has a master at this address, so its applications would come here too.
+    if _those(view.other_sites,
+              lambda state: not state.is_sole and set(state.masters) == set(own.masters)):
+        return True
+    cannot_run = view.has_waited and not (own.is_sole or view.absent)
+    return cannot_run and bool(view.other_sites)
 
 
 # -- the status -----------------------------------------------------------------------------------
 def _why_down(view: View) -> str:
     if view.cluster is not None or not view.has_waited or view.running_strangers:
         return ''
-    empty = _those(view.members, lambda state: state.cluster_id is None)
+    if has_lost_majority(view):
+        return (FORCE if has_every_copy(view) else LOST) % hosts(view.empty)
+    why = why_not_together(view)
+    if len(view.empty) < len(view.members):
+        return '' if view.absent else why
+    if view.absent:
+        return INCOMPLETE % why
     # The masters may still remember a cluster whose last volume was emptied too.
-    is_all_empty = len(empty) == len(view.members) and not why_not_together(view)
-    if has_lost_majority(view) or is_all_empty:
-        return LOST % hosts(empty)
-    return '' if view.absent else why_not_together(view)
+    return why or LOST % hosts(view.empty)
 
 
 def _problems(view: View) -> tuple[str, ...]:
@@ -227,7 +272,7 @@ def _problems(view: View) -> tuple[str, ...]:
     cluster = view.own_cluster
     if cluster is None or cluster.primary != view.own.host or view.is_growing:
         return ()
-    found = []
+    found = [STRANGER % peer.host for peer in view.of_other_clusters]
     if cluster.copies == 1:
         found.append(ONE_COPY % ('Run `neoctl add all`,' if cluster.has_pending else 'Run'))
     with_directory = _those(view.members, lambda state: state.directory)

@@ -37,7 +37,7 @@ def attach_to_master(master: Master, loop: Loop, channel: Channel) -> None:
     _follow(master, loop, channel, apply)
 
 
-def attach_to_admin(admin: Admin, loop: Loop, channel: Channel) -> None:
+def attach_to_admin(admin: Admin, loop: Loop, channel: Channel, cluster_id: bytes | None) -> None:
     def apply(message: Message) -> None:
         found = [SERVER.problem(text=text) for text in message['problems']]
         delays = [GROWTH.problem(text=message['growth'])] if message['growth'] else []
@@ -46,8 +46,9 @@ def attach_to_admin(admin: Admin, loop: Loop, channel: Channel) -> None:
             admin.problems = problems
             admin.tell_condition()
         server.state = _decoded(message['state'])
+        server.cluster_id = server.state.cluster_id
         server.why_down = message['why_down']
-    server = admin.server = OwnServer(lambda order: channel.send(order=order))
+    server = admin.server = OwnServer(lambda order: channel.send(order=order), cluster_id)
     _follow(admin, loop, channel, apply)
 
 

@@ -42,17 +42,6 @@ class OwnCluster:
             time.sleep(pause)
             pause = min(pause * 1.2, POLL)
 
-    def wait_admitting(self, seconds: float) -> str:
-        """Return why applications still cannot connect after so many seconds, or ''."""
-        until = time.monotonic() + seconds
-        while description := self.wait_running(until - time.monotonic()):
-            if description.refusal is None:
-                return ''
-            if time.monotonic() >= until:
-                return description.refusal.text
-            time.sleep(POLL)
-        return 'the cluster has stopped'
-
     def description(self) -> DescribeCluster.Answer:
         description = self.wait_running()
         assert description is not None

@@ -33,7 +33,7 @@ from ..restoring.overview import listing
 from ..restoring.procedure import Plan, Unchanged
 from ..restoring.recovery import NO_CLUSTER
 from ..restoring.resolve import Offer
-from .admission import REFRESH, with_file
+from .admission import ON_ALL_SERVERS, REFRESH, with_file
 from .all_volumes import AllVolumes
 from .backup_place import FAILURES, BackupPlace
 from .lookout import Lookout
@@ -114,9 +114,8 @@ class ServerRestore(RestoreDialog):
         return with_file(super().restoring(location, branch, tid, state_only), self._neoctl)
 
     def run(self) -> None:
-        if self._all_volumes and self._volume.awaits_restore:
-            if why := self._all_volumes.why_incomplete():
-                raise UsageError(why)
+        if self._all_volumes and (why := self._all_volumes.why_not_begin()):
+            raise UsageError(why)
         if not separate_clusters(self._backup.backups, self.show, self._options.dry_run,
                                  self._pause.held):
             return
@@ -143,7 +142,7 @@ class ServerRestore(RestoreDialog):
             if changed := self._cluster.set_keep_history(period, is_restored=True):
                 self.show(changed)
         self._server.ask(control.ADMIT)
-        if self._all_volumes and (refusal := self._cluster.wait_admitting(START)):
+        if self._all_volumes and (refusal := self._all_volumes.wait_admitting(START)):
             raise UsageError('the site is restored, but ' + refusal)
 
     def _has_backup_returned(self) -> bool:
@@ -201,6 +200,11 @@ class ServerRestore(RestoreDialog):
 
     def _first_findings_of_all(self, all_volumes: AllVolumes) -> Findings:
         description = self._cluster.wait_running(START, all_volumes.is_lost)
+        if description and not self._is_own:    # only the primary knows what other members wrote
+            record = self._backup.writer.read()
+            if self._backup.writer.is_own(record):
+                self._record = record
+                self._is_own = True
         findings = self._findings(description)
         if description is None:
             return replace(findings, awaits=all_volumes.why_down())
@@ -464,10 +468,10 @@ class ServerRestore(RestoreDialog):
 
         def note(host: str, aside: Path) -> None:
             where = 'the earlier files are in %s' % aside
-            if host:
-                where = 'on the server %s, %s' % (host, where)
             if can_return:
                 where += '. They may have commits that the backup lacks. ' + how_to_return(aside)
+            if host:
+                where = 'on the server %s, %s%s' % (host, where, ON_ALL_SERVERS * can_return)
             whereabouts.append(where)
             self.show(where + '. Delete them once you have checked the site')
 

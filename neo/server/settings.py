@@ -143,7 +143,9 @@ class Settings:
 
     def conf(self) -> str:
         """Return the file for the commands."""
-        keys = {'cluster': self.cluster, 'masters': ' '.join(map(readable, self.masters)),
+        # Its own master comes first: another address may lead to another cluster of that name.
+        masters = [self.own, *self.peers] if self.peers else self.masters
+        keys = {'cluster': self.cluster, 'masters': ' '.join(map(readable, masters)),
                 'admin': readable((self.host, self.bind[1] + TO_ADMIN)),
                 'bind': readable(self.bound(TO_ADMIN)), 'advertise': self._advertised,
                 **self.credentials}

@@ -191,7 +191,9 @@ class Supervisor:
         self._group.report(message)
         if message and self._admission.awaits_restore and not self._is_busy:
             if self._group.standing.has_site:
-                self._admit()
+                self._log(INFO, 'this volume now belongs to the site')
+                if self._admission.join():
+                    self._look_again()
             elif self._group.standing.gives_way and self._group.check_movable():
                 self._log(WARNING, 'the other servers have the site, so this one leaves the empty'
                           ' cluster that it has created')
@@ -339,7 +341,7 @@ class Supervisor:
     def _why_failing(self, node: Node) -> str:
         if self._volume.is_full:
             return FULL % (node.name, self._settings.directory)
-        advice = REPLACE if self._settings.peers else RESTORE
+        advice = REPLACE if self._group.standing.is_replaceable else RESTORE
         return FAILING % (node.name, how(node.status or 0), advice)
 
     def _publish(self) -> None:
@@ -350,8 +352,8 @@ class Supervisor:
         why_down = with_file(group.standing.why_down, self._neoctl)
         if group.set_aside:
             why_down = refusal
-        self._tell(self._admin, problems=problems, growth=group.growth, why_down=why_down,
-                   state=encoded(group.state(self._is_busy)))
+        self._tell(self._admin, problems=problems, growth=group.growth,
+                   why_down=why_down or group.short_list, state=encoded(group.state(self._is_busy)))
         lines = [*dict.fromkeys(filter(None, (*problems, group.growth, why_down)))]
         if refusal and refusal not in lines and not self._admission.is_undecided:
             lines.append(refusal)
@@ -431,6 +433,8 @@ class Supervisor:
             self._admit()
             caller.answer()
         elif request == control.ACCEPT:
+            if self._group.is_held:
+                raise UsageError('the master and the storage of this server are stopped')
             self._accepting = caller
             self._accept.due = 0
         else:
@@ -440,7 +444,10 @@ class Supervisor:
         if self._admission.needs_decision:
             self._log(INFO, ADMITTED)
         self._admission.admit()
-        # The next job looks at the backup again, at once.
+        self._look_again()
+
+    def _look_again(self) -> None:
+        """Let the next job look at the backup, at once."""
         self._stop(self._backup)
         self._backup.due = 0
 
@@ -455,7 +462,8 @@ class Supervisor:
 
     def _hold(self, directory: str = '', error: str = '') -> None:
         self._group.set_aside = directory
-        self._group.why_unmovable = error
+        if error:
+            self._group.note_unmovable(error)
 
     def _join_site(self, directory: str = '', error: str = '') -> None:
         if directory:

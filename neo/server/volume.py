@@ -9,7 +9,7 @@ import time
 from contextlib import suppress
 from datetime import datetime
 from pathlib import Path
-from typing import cast
+from typing import NamedTuple, cast
 
 from ..configuration.conf_syntax import UsageError
 from ..disk import fsync_path, make_directories, open_as_owner, replace_file
@@ -86,6 +86,13 @@ def how_to_return(aside: Path) -> str:
 def _is_of_node(name: str) -> bool:
     """Unlike OF_NODES, this includes the copies of their files."""
     return name.lstrip('.').startswith((DATABASE, STATE))
+
+
+class SavedCluster(NamedTuple):
+    """The cluster that the master has saved, if any.  It `is_sole` if no other master votes."""
+    id: bytes | None = None
+    copies: int = 0
+    is_sole: bool = False
 
 
 class Volume:
@@ -196,14 +203,15 @@ class Volume:
                 (self.path / name).unlink()
                 fsync_path(str(self.path))
 
-    def _state(self) -> State | None:
-        """Return what the master has saved, if it belongs to a cluster."""
+    def cluster(self) -> SavedCluster:
         with suppress(OSError, StateError):     # the master reports that
             saved = SavedState(str(self.path / STATE))
             if values := saved.load():
                 state = State(cast(Store, saved), values.get('cluster'), b'')
-                return state if state.is_member else None
-        return None
+                if table := state.in_force:
+                    return SavedCluster(state.cluster_id, table.replicas + 1,
+                                        is_sole=len(table.masters) == 1)
+        return SavedCluster()
 
     def version_of_state(self) -> tuple[int, int] | None:
         """Return something that changes whenever the master saves its state."""
@@ -212,21 +220,17 @@ class Volume:
             return found.st_ino, found.st_mtime_ns
         return None
 
-    def cluster_id(self) -> bytes | None:
-        state = self._state()
-        return state.cluster_id if state else None
-
     @property
     def is_growing(self) -> bool:
         return (self.path / GROWING).exists()
 
-    def note_list(self, has_peers: bool) -> None:
+    def note_list(self, has_several: bool) -> None:
         """Call this before `write_conf`.  Only a change of the list begins a growth: with an
         unchanged one, a person has removed the other members."""
-        state = self._state()
-        if not (has_peers and state):
+        cluster = self.cluster()
+        if not (has_several and cluster.id):
             self.end_growth()
-        elif len(state.in_force.masters) == 1 and self._had_one_master():
+        elif cluster.is_sole and self._had_one_master():
             self._mark(GROWING)
 
     def _had_one_master(self) -> bool:

@@ -45,6 +45,8 @@ class Masters:
     """Until a primary confirms the stored list, the `given` masters are tried beside the
     `remembered` ones: the list may have changed again while this storage was down."""
 
+    outlasts_refusals = False           # a neoserver finds out by itself who does not belong
+
     def __init__(self, given, remembered=()):
         addresses = dict.fromkeys(map(tuple, (*given, *remembered)))
         self.links = [MasterLink(number, address) for number, address in enumerate(addresses)]
@@ -143,7 +145,7 @@ class Masters:
     def may_be_wrong(self, link):
         """Where one refuses this storage for good: does maybe that master not belong here?  One of
         several may have been replaced by a stranger, and so may one that was dropped."""
-        return self._were_right and len(self.links) > 1 or bool(
+        return (self._were_right or self.outlasts_refusals) and len(self.links) > 1 or bool(
             self._remembered and link.known_as not in self._remembered)
 
     # -- who leads ----------------------------------------------------------------------------

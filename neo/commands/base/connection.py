@@ -76,7 +76,7 @@ class Connection:
         """Yield a Storage with these `options`.  Raises Nothing or NoAnswer."""
         from ...client.tool_storages import WorkerStorage
         with storage_errors():
-            storage = WorkerStorage(master_addresses(description), description.cluster,
+            storage = WorkerStorage(_primary_first(description), description.cluster,
                                     read_only=read_only, wait_timeout=timeout or self.timeout,
                                     **self.tls, **options)
             with closing(storage):
@@ -115,6 +115,13 @@ def master_addresses(description: DescribeCluster.Answer) -> str:
         # A client might wait forever.
         raise Nothing('the cluster is not running: %s' % description.reason)
     return ' '.join(map(readable, masters))
+
+
+def _primary_first(description: DescribeCluster.Answer) -> str:
+    """The address of a master that is down may lead to another cluster of the same name."""
+    primary = [readable(node.address) for node in description.nodes
+               if node.id == description.primary and node.address]
+    return ' '.join(dict.fromkeys([*primary, *master_addresses(description).split()]))
 
 
 @contextmanager

@@ -83,6 +83,8 @@ class Links:
     """`on_joined(peer)` is called once another master can be asked, and `on_waiting()` when one
     turns out not to list this master."""
 
+    outlasts_refusals = False           # a neoserver finds out by itself who does not belong
+
     def __init__(self, node: Node, state: State, members: Members, voter: Voter,
                  membership: Membership, on_joined: Callable[[Peer], None],
                  on_waiting: Callable[[], None]) -> None:
@@ -208,7 +210,8 @@ class Links:
         return not (self._were_met or self._node.phase in PRIMARY or self._fellows.stored)
 
     def refused(self, fellow: PeerMaster, error: Error) -> None:
-        if error.error in FINAL and self._is_new() and not self._fellows.may_be_itself and (
+        may_be_final = error.error in FINAL and not self.outlasts_refusals
+        if may_be_final and self._is_new() and not self._fellows.may_be_itself and (
                 self._refusals.is_final(self._node.now, fellow.address)):
             self._node.exit(1, 'the master at %s refuses this one: %s' % (
                 readable(fellow.address), error.message))

@@ -17,7 +17,7 @@ from ...protocol.versions import NEO_2_8
 from .. import former
 from ..advice import advised
 from ..daemons import wait_for
-from .servers import Server, make_silent
+from .servers import TIMEOUT, Server, make_silent
 from .test_restores import at
 from .test_who_writes import assert_one_generation
 from .trio import Trio, probe
@@ -49,6 +49,15 @@ def list_all(trio: Trio) -> None:
     first.start()
 
 
+def stop_without_the_first(trio: Trio) -> None:
+    """Stop all servers, so that the other two can start without the first one."""
+    first, *others = trio.servers
+    first.kill()
+    assert trio.names() == 'page'
+    for server in others:
+        server.kill()
+
+
 def kept(server: Server) -> list[Path]:
     return sorted(server.directory.glob('set-aside-*'))
 
@@ -67,10 +76,15 @@ def test_three_empty_servers_form_a_site_with_two_copies(new_server: NewServer,
 
 
 @release
-def test_servers_without_a_backup_form_a_site(new_server: NewServer) -> None:
+def test_servers_without_a_backup_form_a_site_that_does_not_shrink(new_server: NewServer) -> None:
     trio = Trio(new_server).start()
     trio.edit('page')
     trio.wait_redundant()
+    for server in trio.servers:
+        server.kill()
+    first = trio.servers[0]
+    first.variables['MASTERS'] = None
+    assert first.start().wait_status('names only this server').startswith('CRITICAL')
 
 
 @release
@@ -160,6 +174,43 @@ def test_the_site_serves_alone_until_all_newcomers_fit(new_server: NewServer) ->
 
 
 @release
+def test_a_list_without_its_own_name_only_delays_the_growth(new_server: NewServer) -> None:
+    trio = Trio(new_server)
+    first, *newcomers = trio.servers
+    lone_first(trio).stop()
+    first.variables['MASTERS'] = trio.masters.replace(first.host, '127.0.0.1')
+    first.start().wait_status('NEO_MASTERS lacks its own name')
+    assert first.names() == 'page'
+    list_all(trio)
+    for newcomer in newcomers:
+        newcomer.start()
+    first.wait_log('the site now has two copies')
+
+
+@release
+def test_no_new_volume_opens_an_outdated_site(new_server: NewServer, backup: Path,
+                                              tmp_path: Path) -> None:
+    trio = site(new_server, backup)
+    first, *others = trio.servers
+    stop_without_the_first(trio)
+    for server in others:
+        shutil.copytree(server.directory, tmp_path / server.host)
+    trio.start().edit('later')
+    trio.wait_backup()
+    for server in trio.servers:
+        server.kill()
+    for server in others:
+        shutil.rmtree(server.directory)
+        (tmp_path / server.host).rename(server.directory)
+        server.start()
+    trio.lose(first)
+    first.wait_log('this volume now belongs to the site')
+    first.wait_log('outdated, or a copy')
+    first.ctl('set', 'primary', first.host + '-master')
+    assert trio.refuses_applications()
+
+
+@release
 def test_a_removed_member_is_not_added_again(new_server: NewServer) -> None:
     trio = Trio(new_server)
     first = lone_first(trio)
@@ -187,7 +238,7 @@ def test_a_lost_volume_returns_by_itself(new_server: NewServer, backup: Path) ->
     first, second, _ = trio.servers
     second.ctl('set', 'rebuild-after', '5s')
     trio.lose(first)
-    first.wait_log('applications are admitted')
+    first.wait_log('this volume now belongs to the site')
     assert probe(first) != 'ok'
     trio.wait_redundant()
     first.ctl('set', 'primary', first.host + '-master')
@@ -202,16 +253,17 @@ def test_an_empty_server_with_the_old_list_gives_way(new_server: NewServer, back
     trio = site(new_server, backup)
     first, *others = trio.servers
     others[0].ctl('set', 'rebuild-after', '5s')
-    for server in trio.servers:
-        server.kill()
+    stop_without_the_first(trio)
     first.variables['MASTERS'] = None
     trio.lose(first)
     first.wait_status('this volume is new')
     for server in others:
         server.start()
+    trio.edit('beside it')
+    trio.wait_backup()
     list_all(trio)
     first.wait_log('leaves the empty cluster')
-    assert trio.names() == 'page'
+    assert trio.names() == 'beside it page'
 
 
 # -- restores -------------------------------------------------------------------------------------
@@ -310,6 +362,23 @@ def test_two_volumes_are_lost(new_server: NewServer, backup: Path, restorer: int
 
 
 @release
+def test_a_survivor_with_every_copy_is_not_restored(new_server: NewServer, backup: Path) -> None:
+    trio = site(new_server, backup)
+    first, second, third = trio.servers
+    first.ctl('set', 'replicas', '2')
+    first.ctl('tweak')
+    trio.wait_redundant()
+    trio.lose(first, second)
+    status = third.wait_status('may have all commits')
+    make_silent(backup)
+    refusal = third.ctl('restore', '--in-place', '-y', status=1)
+    force = advised(status, 'volumes are lost, run `neoctl start --force`')
+    assert advised(refusal, 'backup. Run `neoctl start --force`') == force
+    third.ctl(*force, '-y')
+    assert trio.names() == 'page'
+
+
+@release
 def test_a_member_that_is_only_cut_off_restores_nothing(new_server: NewServer, backup: Path,
                                                         tmp_path: Path) -> None:
     """Its own side has two new, empty servers, while the real ones run elsewhere."""
@@ -348,7 +417,8 @@ def test_an_old_member_that_returns_harms_nothing(new_server: NewServer, backup:
         server.start()
     trio.edit('beside the old one')
     trio.wait_backup()
-    status = second.wait_status('belongs to another cluster than the site')
+    second.wait_status('%s belongs to another cluster' % first.host)
+    status = first.wait_status('belongs to another cluster than the site')
     assert 'the site is running on' in first.ctl('restore', '--in-place', '-y', status=1)
 
     subprocess.run(shlex.split(status.partition('run `')[2].partition('`')[0]), check=True)
@@ -356,6 +426,73 @@ def test_an_old_member_that_returns_harms_nothing(new_server: NewServer, backup:
     first.start()
     trio.wait_redundant()
     assert trio.names() == 'beside the old one page restored' and len(kept(first)) == 1
+
+
+@release
+@pytest.mark.parametrize('has_backup', [True, False])
+def test_the_lone_volume_from_before_a_restore_harms_nothing(new_server: NewServer, backup: Path,
+                                                             has_backup: bool) -> None:
+    trio = Trio(new_server, BACKUP=backup)
+    first, second, third = trio.servers
+    lone_first(trio).wait_backup()
+    first.kill()
+    old = first.directory.rename(first.directory.with_name('old'))
+    make_silent(backup)
+    first.variables.update(MASTERS=trio.masters, BACKUP=backup if has_backup else None)
+    trio.start()
+    second.ctl('restore', '--in-place', '-y')
+    first.kill()                        # the others must not depend on the one that has restored
+    trio.edit('restored')
+    shutil.rmtree(first.directory)
+    old.rename(first.directory)
+    first.start()
+    assert trio.names() == 'page restored'
+    first.wait_log('stay stopped')
+    for server in second, third:
+        server.stop()
+        server.start()
+    trio.edit('updated')
+    assert trio.names() == 'page restored updated'
+    trio.wait_backup(second)
+
+
+@release
+def test_a_restore_waits_for_a_site_that_is_starting(new_server: NewServer, backup: Path) -> None:
+    """A member that stands by has no claim on its volume."""
+    trio = site(new_server, backup)
+    evening = time.time()
+    trio.edit('bad')
+    trio.wait_backup()
+    standby = next(server for server in trio.servers if 'backing up into' not in server.log())
+    wait_for(lambda: not (standby.directory / 'backup-writer.json').exists(), 'standing by')
+    for server in trio.servers:
+        server.kill()
+    make_silent(backup)
+    standby.start()
+    with standby.popen('neoctl', 'restore', '--in-place', at(evening), '-y') as restore:
+        standby.wait_log('still, after')
+        for server in trio.servers:
+            if server is not standby:
+                server.start()
+        assert restore.wait(TIMEOUT) == 0
+    assert trio.names() == 'page' and not any(map(kept, trio.servers))
+
+
+@release
+def test_a_restore_can_be_repeated_after_files_could_not_move(new_server: NewServer,
+                                                              backup: Path) -> None:
+    trio = site(new_server, backup)
+    first, second, third = trio.servers
+    trio.lose(first, second)
+    make_silent(backup)
+    fault = third.directory / 'setting-aside'
+    fault.symlink_to('nowhere')
+    assert 'Once that is solved' in first.ctl('restore', '--in-place', '-y', status=1)
+    fault.unlink()
+    make_silent(backup)
+    wait_for(lambda: 'is restored' in first.ctl('restore', '--in-place', '-y', status=None),
+             'the restore', TIMEOUT, interval=1)
+    assert trio.names() == 'page'
 
 
 @release
@@ -407,3 +544,17 @@ def test_a_volume_of_2_8_grows_with_its_upgrade(new_server: NewServer, backup: P
         first.kill()
         with database.transaction() as connection:      # it was given only the first server
             assert 'page' in connection.root()
+
+
+@release
+def test_a_server_whose_master_was_never_added_keeps_backing_up(new_server: NewServer,
+                                                                backup: Path) -> None:
+    trio = Trio(new_server, BACKUP_MAX_AGE='15min')
+    first, second, _ = trio.servers
+    second.variables.update(BACKUP=backup, MASTERS=' '.join(trio.masters.split()[:2]))
+    lone_first(trio)
+    second.start()
+    wait_for(lambda: 'PENDING' in first.ctl('print', 'node', 'storage'), 'the storage', interval=.3)
+    for command in 'add all', 'set replicas 1', 'tweak':
+        first.ctl(*command.split())
+    trio.wait_backup(second)

@@ -5,19 +5,20 @@ from typing import Any
 import pytest
 
 from ...protocol.types import Address, PlaceState, ServerState
-from ...server.membership import (Absent, Member, Running, Standing, View, has_lost_majority,
-                                  standing, why_not_grow, why_not_together)
+from ...server.membership import (Absent, Member, Running, Standing, View, has_grown,
+                                  has_lost_majority, standing, why_not_grow, why_not_together)
 
 SITE, NEW, THIRD = b'site' * 4, b'new!' * 4, b'3rd!' * 4
 MASTERS = tuple(Address(host, 10000) for host in 'abc')
-EMPTY = ServerState('main', MASTERS, cluster_id=None, awaits_restore=True, is_growing=False,
-                    place=PlaceState.UNKNOWN, directory='', is_busy=False, is_held=False,
-                    set_aside='', obstacle='', size=0, free=0)
+EMPTY = ServerState('main', MASTERS, cluster_id=None, copies=0, is_sole=False, awaits_restore=True,
+                    is_growing=False, place=PlaceState.UNKNOWN, directory='', is_busy=False,
+                    is_held=False, set_aside='', obstacle='', size=0, free=0)
 SILENT = Absent('c', 'timed out')
 
 
 def member(host: str, is_running: bool = False, **fields: Any) -> Member:
-    return Member(host, EMPTY._replace(**fields), is_running)
+    state = EMPTY._replace(**fields)
+    return Member(host, state, is_running, admits=is_running and not state.awaits_restore)
 
 
 def new(host: str, place: PlaceState = PlaceState.FREE) -> Member:
@@ -73,6 +74,10 @@ def test_a_migration_does_not_open_a_new_cluster_beside_a_site() -> None:
     assert not stands(taken, SILENT, SILENT, cluster=migrated, is_growing=True).has_site
 
 
+def test_a_server_that_is_yet_to_grow_goes_by_its_own_backup() -> None:
+    assert stands(new('a'), member('b'), SILENT, cluster=Running(NEW), is_growing=True).has_site
+
+
 # -- a new volume in a site -----------------------------------------------------------------------
 def test_a_new_volume_has_the_site_once_it_belongs_to_its_cluster() -> None:
     site = Running(SITE, has_data=True, admits=True)
@@ -94,6 +99,15 @@ def test_a_new_volume_does_not_depend_on_the_admin_nodes_of_the_others() -> None
     assert stands(joined, member('b', cluster_id=SITE), SILENT, cluster=admitting).has_site
 
 
+def test_a_storage_with_copies_belongs_to_the_site_without_its_master() -> None:
+    site = Running(SITE, has_data=True, admits=True, hosts=frozenset('ab'))
+    alone = old('a', masters=MASTERS[:1])
+    assert stands(member('b'), alone, cluster=site) == Standing(has_site=True, has_copies=True)
+    assert not stands(member('c'), alone, cluster=site).has_copies
+    for closed in replace(site, admits=False), replace(site, has_data=False):
+        assert stands(member('b'), alone, cluster=closed) == Standing(has_copies=True)
+
+
 def test_a_newcomer_says_which_server_lacks_the_list() -> None:
     alone = old('a', masters=MASTERS[:1])
     assert stands(member('b'), alone, member('c')).problems == (
@@ -106,17 +120,26 @@ def test_a_newcomer_says_which_server_lacks_the_list() -> None:
     (member('c'), ''), (old('c'), ''), (member('c', masters=MASTERS[::-1]), ''),
     (SILENT, 'the server c does not answer (timed out)'),
     (member('c', masters=MASTERS[::2]), 'the server c has other NEO_MASTERS (a:10000 c:10000)'),
-    (new('c'), 'the volume of the server c belongs to another cluster: give it an empty one')])
+    (new('c'), 'the volume of the server c belongs to another cluster. Unless that is the real'
+               ' site, give it an empty one')])
 def test_a_site_grows_only_with_empty_newcomers_that_have_its_list(third: Member | Absent,
                                                                    why: str) -> None:
     assert why_not_grow(view(old('a'), member('b'), third)) == why
+
+
+def test_a_growth_by_hand_counts_once_it_has_made_the_second_copy() -> None:
+    grown = Running(SITE, copies=2, hosts=frozenset('ab'))
+    assert has_grown(view(old('a'), SILENT, cluster=grown))
+    assert not has_grown(view(old('a'), SILENT))
+    assert not has_grown(view(old('a', is_sole=True), SILENT, cluster=grown))
+    for unfinished in replace(grown, copies=1), replace(grown, hosts=frozenset('a')):
+        assert not has_grown(view(old('a'), SILENT, cluster=unfinished))
 
 
 # -- two clusters ---------------------------------------------------------------------------------
 def test_only_an_unused_cluster_gives_way_and_only_to_a_site() -> None:
     empty = Running(NEW)
     assert stands(new('a'), old('b'), SILENT, cluster=empty).gives_way
-    assert stands(new('a'), old('b', False), old('c', False), cluster=empty).gives_way
     assert not stands(new('a'), old('b', False), SILENT, cluster=empty).gives_way
     assert not stands(new('a'), old('b', awaits_restore=True), SILENT, cluster=empty).gives_way
     assert not stands(new('a'), old('b'), SILENT, cluster=Running(NEW, has_data=True)).gives_way
@@ -129,22 +152,45 @@ def test_a_cluster_that_is_still_starting_does_not_give_way() -> None:
     assert stands(member('a', cluster_id=NEW), *others, has_waited=True).gives_way
 
 
+def is_left_over(own: Member, *others: Member | Absent) -> bool:
+    return stands(own, *others, has_waited=True).is_left_over
+
+
 def test_what_is_left_of_another_cluster_stays_stopped() -> None:
     left = old('a', False, cluster_id=THIRD)
-    found = stands(left, old('b', False), old('c', False))
+    found = stands(left, old('b'), SILENT)
     assert found.is_left_over and found.problems == (found.why_down,)
-    assert 'the site on b and c' in found.why_down and '`mkdir aside`' in found.why_down
-    assert stands(left, old('b'), SILENT).is_left_over
-    assert not stands(left, old('b', False), SILENT).is_left_over
-    assert not stands(left, old('b', False), old('c', False, cluster_id=NEW)).is_left_over
-    assert not stands(left, old('b', False), old('c', False), SILENT).is_left_over
+    assert '`mkdir aside`' in found.why_down
+    assert is_left_over(left, old('b', is_sole=True), member('c'))
 
 
-def test_no_stranger_stops_a_cluster_that_can_run() -> None:
-    own = old('a', False, cluster_id=THIRD)
-    assert not stands(own._replace(is_running=True), old('b'), old('c')).is_left_over
-    assert not stands(own, old('b'), old('c'), is_growing=True).is_left_over
-    assert not stands(own, old('b'), old('c', False, cluster_id=THIRD)).is_left_over
+def test_it_stays_stopped_while_the_others_restart() -> None:
+    held = old('a', False, cluster_id=THIRD, is_held=True)
+    assert stands(held, old('b', False), member('c')).is_left_over
+    assert stands(held, SILENT, SILENT).is_left_over
+    assert not stands(held, member('b'), member('c')).is_left_over
+    assert not stands(held, old('b', False, cluster_id=THIRD), SILENT).is_left_over
+
+
+@pytest.mark.parametrize('place', PlaceState)
+def test_a_lone_volume_runs_beside_a_site_only_if_it_may_own_the_backup(place: PlaceState) -> None:
+    lone = old('a', cluster_id=THIRD, is_sole=True, place=place)
+    may_own = place in (PlaceState.UNKNOWN, PlaceState.OWN)
+    assert stands(lone, old('b'), old('c')).is_left_over != may_own
+
+
+def test_no_stranger_stops_a_cluster_that_may_be_the_site() -> None:
+    lone = old('a', False, cluster_id=THIRD, is_sole=True, place=PlaceState.NONE)
+    outdated = [old(host)._replace(admits=False) for host in 'bc']
+    assert not is_left_over(lone, *outdated)
+    assert not is_left_over(lone, old('b', masters=MASTERS[1:]), old('c', masters=MASTERS[1:]))
+    assert not is_left_over(lone, old('b', is_sole=True), member('c'))
+
+    own = old('a', False, cluster_id=THIRD, place=PlaceState.OWN)
+    assert not is_left_over(own, *outdated)
+    assert not stands(own, old('b', is_sole=True), member('c')).is_left_over
+    assert not is_left_over(own, old('b', is_sole=True), SILENT)
+    assert not is_left_over(own, old('b'), old('c', False, cluster_id=THIRD))
 
 
 # -- the status -----------------------------------------------------------------------------------
@@ -161,16 +207,20 @@ def test_a_lost_majority_names_the_restore_once_a_start_would_have_ended() -> No
     assert not has_lost_majority(view(old('a', False), member('b')))
 
 
-@pytest.mark.parametrize('first', [old('a', False, is_growing=True),
-                                   old('a', False, masters=MASTERS[:1])])
-def test_newcomers_are_no_lost_volumes(first: Member) -> None:
-    assert not has_lost_majority(view(member('b'), first, member('c')))
+def test_newcomers_are_no_lost_volumes() -> None:
+    assert not has_lost_majority(view(member('b'), old('a', False, is_sole=True), member('c')))
+
+
+@pytest.mark.parametrize('copies, command', [(2, 'restore --in-place'), (3, 'start --force')])
+def test_a_survivor_with_every_copy_needs_no_restore(copies: int, command: str) -> None:
+    survivor = old('c', False, copies=copies)
+    assert command in stands(member('a'), member('b'), survivor, has_waited=True).why_down
 
 
 def test_empty_volumes_that_form_no_cluster_say_why() -> None:
     empty = view(member('a'), member('b'), member('c'), has_waited=True)
     assert not has_lost_majority(empty) and 'restore --in-place' in standing(empty, '').why_down
-    assert not stands(member('a'), member('b'), SILENT, has_waited=True).why_down
+    assert 'it can grow later' in stands(member('a'), member('b'), SILENT, has_waited=True).why_down
     different = replace(empty, peers=(member('b'), member('c', masters=MASTERS[1:])))
     assert standing(different, '').why_down == why_not_together(different) != ''
 
@@ -185,6 +235,19 @@ def test_only_the_server_of_the_primary_warns_of_one_copy() -> None:
     assert not stands(*members, cluster=replace(cluster, copies=2)).problems
     assert not stands(*members, cluster=replace(cluster, primary='b')).problems
     assert not stands(*members, cluster=cluster, is_growing=True).problems
+
+
+def test_only_a_member_of_a_running_site_can_be_replaced() -> None:
+    others = old('b'), old('c')
+    assert stands(old('a'), *others, cluster=Running(SITE)).is_replaceable
+    assert not stands(old('a'), *others).is_replaceable
+    assert not stands(old('a', is_sole=True), *others, cluster=Running(SITE)).is_replaceable
+
+
+def test_a_member_of_another_cluster_is_reported() -> None:
+    warning, = stands(old('a'), old('b'), new('c'),
+                      cluster=Running(SITE, primary='a', copies=2)).problems
+    assert 'the server c belongs to another cluster' in warning
 
 
 def test_only_directories_with_different_backups_are_reported() -> None:

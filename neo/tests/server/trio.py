@@ -66,11 +66,11 @@ class Trio:
             return True
         return False
 
-    def wait_backup(self) -> None:
-        """Wait until the directory of the first server has the last commit."""
+    def wait_backup(self, server: Server | None = None) -> None:
+        """Wait until the directory of this server, or of the first one, has the last commit."""
         with closing(Storage(self.masters, 'main', read_only=True)) as storage:
             last = storage.lastTransaction().hex()
-        self.servers[0].wait_saved(last, REDUNDANT)
+        (server or self.servers[0]).wait_saved(last, REDUNDANT)
 
 
 def probe(server: Server) -> str:
