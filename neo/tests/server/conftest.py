@@ -2,6 +2,7 @@ from contextlib import ExitStack
 
 import pytest
 
+from ...server.volume import Volume
 from .servers import Server
 
 
@@ -9,6 +10,12 @@ from .servers import Server
 def backup(tmp_path):
     (tmp_path / 'backup').mkdir()
     return tmp_path / 'backup'
+
+
+@pytest.fixture
+def volume(tmp_path):
+    (tmp_path / 'volume').mkdir()
+    return Volume(str(tmp_path / 'volume'))
 
 
 @pytest.fixture

@@ -1,5 +1,6 @@
 """When a restore replaces the files of the nodes, and when it may delete them."""
 from collections import Counter
+from dataclasses import replace
 
 import pytest
 
@@ -34,10 +35,25 @@ def test_why_the_files_are_replaced(findings: Findings, why: str | None) -> None
         assert found and why in found
 
 
+@pytest.mark.parametrize('findings, concerns_all', [
+    (OUTDATED, True),
+    (Findings(is_restoring=True, was_continued=True), True),
+    (DAMAGED, False),
+    (Findings(is_foreign=True, was_continued=True, is_damaged=True), False),
+    (Findings(is_restoring=True, is_damaged=True), False),
+    (replace(OUTDATED, is_failing=True), False),
+    (replace(OUTDATED, awaits='waiting for S1'), False),
+])
+def test_a_fault_of_one_volume_does_not_cost_the_others(findings: Findings,
+                                                        concerns_all: bool) -> None:
+    assert findings.concerns_all == concerns_all
+
+
 def outcome(free: int, files: int, findings: Findings, reserve: int = 0,
-            backup: Disk | None = None) -> str:
+            backup: Disk | None = None, servers: int = 1) -> str:
     """Sizes are in MiB.  The bare data has 1000, and the estimate is about 1050."""
-    disks = Disks(Disk(9000 * MiB, free * MiB, 'volume'), backup, files * MiB, reserve * MiB)
+    disks = Disks(Disk(9000 * MiB, free * MiB, 'volume'), backup, files * MiB, reserve * MiB,
+                  servers=servers)
     found = fit(BLOBS, NO_BUCKETS, disks, findings)
     if not found.is_possible:
         return 'refused'
@@ -61,6 +77,12 @@ def outcome(free: int, files: int, findings: Findings, reserve: int = 0,
 def test_only_damaged_files_with_a_backup_of_their_own_make_room(
         free: int, files: int, findings: Findings, expected: str) -> None:
     assert outcome(free, files, findings) == expected
+
+
+@pytest.mark.parametrize('free, expected', [(850, 'kept'), (740, 'kept, risky'), (600, 'refused')])
+def test_one_of_three_members_needs_room_for_two_thirds_and_deletes_nothing(free: int,
+                                                                            expected: str) -> None:
+    assert outcome(free, 1000, DAMAGED, servers=3) == expected
 
 
 def test_the_reserve_of_the_old_storage_becomes_free() -> None:

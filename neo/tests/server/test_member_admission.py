@@ -1,0 +1,129 @@
+"""When one of several members admits applications, and what it tells them about its backup."""
+from pathlib import Path
+
+import pytest
+
+from ...local.control import Message
+from ...protocol.types import PlaceState
+from ...server.admission import ASKING, FIRST_LOOK, ON_ALL_SERVERS, REFUSED, Admission
+from ...server.volume import DATABASE, STATE, Volume
+from .volumes import THREE, run_alone, save_cluster, start_with
+
+OF_GROUP = 'the server c does not answer'
+
+
+def start(volume: Volume, backup: Path | None, masters: str = THREE) -> Admission:
+    """Return the Admission of a member that starts at the time 0."""
+    return Admission(start_with(volume, masters, backup), volume, 0)
+
+
+# -- a new volume ---------------------------------------------------------------------------------
+@pytest.mark.parametrize('lost', [DATABASE, STATE])
+def test_a_member_that_lacks_a_file_is_new_even_without_a_backup(volume: Volume, lost: str) -> None:
+    save_cluster(volume)
+    admission = start(volume, None)
+    assert not admission.refusal() and not admission.is_undecided
+    (volume.path / lost).unlink()
+    assert start(volume, None).refusal() == ASKING
+
+
+def test_a_restart_does_not_open_a_new_cluster(volume: Volume) -> None:
+    start(volume, None)
+    save_cluster(volume)
+    assert start(volume, None).refusal() == ASKING
+
+
+@pytest.mark.parametrize('field', ['is_free', 'has_site'])
+def test_its_own_backup_does_not_open_a_new_member(volume: Volume, backup: Path,
+                                                   field: str) -> None:
+    admission = start(volume, backup)
+    admission.report({'verdict': 'WAIT', field: True})
+    admission.tick(2 * FIRST_LOOK)
+    assert admission.refusal() == ASKING and admission.is_undecided
+    assert volume.awaits_restore and not admission.may_back_up
+
+
+@pytest.mark.parametrize('report, place, refusal', [
+    ({}, PlaceState.UNKNOWN, OF_GROUP),
+    ({'is_free': True}, PlaceState.FREE, OF_GROUP),
+    ({'has_site': True}, PlaceState.OWN, OF_GROUP),
+    ({'verdict': 'FOREIGN'}, PlaceState.TAKEN, 'all volumes are new, and the site is in'),
+    ({'problem': 'the store is down'}, PlaceState.UNREADABLE, 'be read (the store is down)')])
+def test_what_a_new_member_says_about_its_backup(volume: Volume, backup: Path, report: Message,
+                                                 place: PlaceState, refusal: str) -> None:
+    admission = start(volume, backup)
+    admission.report(report)
+    admission.report({})
+    admission.follow_group(OF_GROUP)
+    assert admission.place is place
+    assert refusal in admission.refusal() and not admission.is_undecided
+
+
+def test_a_member_without_a_backup_repeats_the_reason_of_the_others(volume: Volume) -> None:
+    admission = start(volume, None)
+    admission.follow_group(OF_GROUP)
+    assert admission.place is PlaceState.NONE and admission.refusal() == REFUSED + OF_GROUP
+
+
+def test_a_place_is_no_longer_free_once_another_site_has_taken_it(volume: Volume,
+                                                                  backup: Path) -> None:
+    admission = start(volume, backup)
+    admission.report({'is_free': True})
+    admission.report({'verdict': 'FOREIGN'})
+    assert admission.place is PlaceState.TAKEN
+
+
+# -- joining the site -----------------------------------------------------------------------------
+def test_a_new_volume_does_not_open_an_outdated_site(volume: Volume, backup: Path) -> None:
+    admission = start(volume, backup)
+    admission.report({'verdict': 'FOREIGN', 'problem': 'it is not the writer'})
+    assert admission.join() and not volume.awaits_restore
+    admission.report({})
+    admission.tick(FIRST_LOOK - 1)
+    assert 'is being looked at' in admission.refusal()
+    admission.report({'verdict': 'OUTDATED'})
+    admission.tick(2 * FIRST_LOOK)
+    assert 'outdated, or a copy' in admission.refusal()
+
+
+@pytest.mark.parametrize('field', ['is_free', 'has_site', None])
+def test_no_second_look_is_needed_if_no_backup_can_be_newer(volume: Volume, backup: Path,
+                                                            field: str | None) -> None:
+    admission = start(volume, backup if field else None)
+    admission.report({field: True} if field else {})
+    assert not admission.join()
+    assert not admission.refusal() and not volume.awaits_restore
+
+
+# -- growth ---------------------------------------------------------------------------------------
+def test_a_growing_server_first_asks_the_others_but_not_forever(volume: Volume) -> None:
+    run_alone(volume)
+    admission = start(volume, None)
+    admission.tick(FIRST_LOOK - 1)
+    assert admission.refusal() == ASKING and admission.is_undecided
+    admission.tick(FIRST_LOOK)
+    assert not admission.refusal()
+
+    admission = start(volume, None)
+    admission.follow_group('')
+    assert not admission.refusal()
+
+
+def test_a_growing_server_that_is_not_listed_has_nobody_to_ask(volume: Volume) -> None:
+    run_alone(volume)
+    assert not start(volume, None, '127.0.0.1:10200 127.0.0.1:10300').refusal()
+
+
+# -- a restore ------------------------------------------------------------------------------------
+@pytest.mark.parametrize('has_backup', [True, False])
+def test_an_emptied_member_keeps_the_new_cluster_closed(volume: Volume, backup: Path,
+                                                        has_backup: bool) -> None:
+    save_cluster(volume)
+    admission = start(volume, backup if has_backup else None)
+    admission.report({'has_site': has_backup})
+    volume.set_aside()
+    admission.begin_again()
+    assert admission.place is PlaceState.TAKEN
+    admission.report({'is_free': has_backup})
+    assert admission.place is PlaceState.TAKEN
+    assert admission.refusal().endswith(ON_ALL_SERVERS)

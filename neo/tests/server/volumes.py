@@ -1,0 +1,42 @@
+"""The volume of the first of three members, as its nodes and its supervisor leave it."""
+from contextlib import closing
+from pathlib import Path
+
+from ...cluster.table.partition_table import PartitionTable
+from ...master.leading.state import State
+from ...protocol.types import CellState
+from ...runtime.daemon.statefile import StateFile
+from ...scripts.server_processes import parser
+from ...server import settings
+from ...server.group import in_effect
+from ...server.settings import Settings
+from ...server.volume import DATABASE, STATE, Volume
+
+OWN = '127.0.0.1:10100'
+THREE = OWN + ' 127.0.0.1:10200 127.0.0.1:10300'
+SITE = b'site' * 4
+
+
+def save_cluster(volume: Volume, masters: str = 'M1 M2 M3', replicas: int = 1) -> None:
+    (volume.path / DATABASE).write_bytes(b'data')
+    table = PartitionTable(1, 1, replicas, [{'S1': CellState.UP_TO_DATE}], masters.split())
+    with closing(StateFile(str(volume.path / STATE))) as file:
+        state = State(file, 'main', b'i' * 16)
+        state.put(cluster_id=SITE, table=table.pack(), in_force=table.pack())
+        state.commit()
+
+
+def start_with(volume: Volume, masters: str, backup: Path | None = None) -> Settings:
+    """Change the volume as a start with this list does."""
+    words = ['--dir', str(volume.path), '-c', 'main', '-b', OWN, '--masters', masters]
+    if backup:
+        words += ['--backup', str(backup)]
+    found, _ = settings.read(parser().parse_args(words))
+    volume.note_list(has_several=len(found.masters) > 1)
+    volume.write_conf(in_effect(found, volume).conf())
+    return found
+
+
+def run_alone(volume: Volume) -> None:
+    start_with(volume, OWN)
+    save_cluster(volume, 'M1', replicas=0)
