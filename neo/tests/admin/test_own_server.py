@@ -81,10 +81,10 @@ def test_without_the_state_of_a_server_it_does_not_pass_for_an_empty_one() -> No
 
 # -- readiness ------------------------------------------------------------------------------------
 def trio(**options: Any) -> Any:
-    """M3 and S3 run on the host db3, and so on."""
-    description = described(**options)
-    description.nodes = tuple(node._replace(address=Address('db' + node.id[1:], 10000))
-                              for node in description.nodes)
+    """A3, M3 and S3 run on the host db3, and so on.  The client C7 has no address."""
+    description = described(admins='A1 A2 A3', **options)
+    for id in [node.id for node in description.nodes if node.id != 'C7']:
+        change(description, id, address=Address('db' + id[1:], 10000))
     return description
 
 
@@ -104,6 +104,12 @@ def change(description: Any, id: str, **fields: Any) -> None:
 def test_when_an_update_may_go_on(options: dict[str, Any], why: str | None) -> None:
     found = why_not_up_to_date(trio(**options), 'db3')
     assert found is None if why is None else found is not None and why in found
+
+
+def test_a_lost_master_at_the_same_address_does_not_delay_an_update() -> None:
+    description = trio(masters='M1 M2 M3 M4', down='M4')
+    change(description, 'M4', address=Address('db3', 10000))
+    assert why_not_up_to_date(description, 'db3') is None
 
 
 def test_an_update_waits_for_the_vote_of_a_running_master() -> None:

@@ -1,4 +1,5 @@
 from contextlib import ExitStack
+from pathlib import Path
 
 import pytest
 
@@ -13,7 +14,7 @@ def backup(tmp_path):
 
 
 @pytest.fixture
-def volume(tmp_path):
+def volume(tmp_path: Path) -> Volume:
     (tmp_path / 'volume').mkdir()
     return Volume(str(tmp_path / 'volume'))
 

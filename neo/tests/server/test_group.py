@@ -1,19 +1,17 @@
 """When a volume grows, and what its server tells the other members."""
 from contextlib import closing
 from pathlib import Path
-
-import pytest
+from typing import Any
 
 from ...configuration.options import MASTER
+from ...local.control import CONF
 from ...protocol.limits import MiB
-from ...server.admission import Admission
+from ...server.admission import ASKING, Admission
 from ...server.group import SHORT_LIST, Group, in_effect
 from ...server.membership import Standing
 from ...server.volume import DATABASE, STATE, SavedCluster, Volume
 from ..full_disk import SmallDisk
-from .volumes import OWN, SITE, THREE, run_alone, save_cluster, start_with
-
-OTHERS = '127.0.0.1:10200 127.0.0.1:10300'
+from .volumes import OTHERS, OWN, SITE, THREE, run_alone, save_cluster, start_with
 
 
 def start(volume: Volume, masters: str = THREE) -> Group:
@@ -21,8 +19,8 @@ def start(volume: Volume, masters: str = THREE) -> Group:
     return Group(settings, volume, Admission(settings, volume, 0))
 
 
-def report(group: Group, standing: Standing = Standing(), has_grown: bool = False) -> None:
-    group.report({'standing': list(standing), 'growth': '', 'has_grown': has_grown})
+def report(group: Group, has_grown: bool = False, **standing: Any) -> None:
+    group.report({'standing': Standing(**standing), 'growth': '', 'has_grown': has_grown})
 
 
 def options_of_master(volume: Volume, masters: str) -> set[str]:
@@ -37,6 +35,23 @@ def test_a_new_cluster_needs_all_members_and_gets_two_copies(volume: Volume) -> 
 
 def test_a_server_that_is_not_listed_creates_no_cluster(volume: Volume) -> None:
     assert not [word for word in options_of_master(volume, OTHERS) if '--autostart' in word]
+
+
+def test_a_lone_server_backs_up_at_once_and_warns_of_nothing(volume: Volume) -> None:
+    group = start(volume, OWN)
+    assert group.has_joined and not group.growth and not group.short_list
+    run_alone(volume)
+    assert not group.short_list
+
+
+def test_the_refusal_of_the_members_holds_until_the_files_are_set_aside(volume: Volume) -> None:
+    settings = start_with(volume, THREE)
+    admission = Admission(settings, volume, 0)
+    group = Group(settings, volume, admission)
+    report(group, refusal='the server c does not answer')
+    assert 'the server c does not answer' in admission.refusal()
+    group.begin_again()
+    assert admission.refusal() == ASKING
 
 
 def test_the_commands_reach_the_own_master_first(volume: Volume) -> None:
@@ -84,9 +99,10 @@ def test_a_volume_without_a_cluster_has_nothing_to_grow(volume: Volume) -> None:
 
 def test_a_restore_ends_a_growth(volume: Volume) -> None:
     run_alone(volume)
-    start(volume)
+    group = start(volume)
     volume.set_aside()
-    assert not volume.is_growing
+    group.begin_again()
+    assert not volume.is_growing and THREE in (volume.path / CONF).read_text()
 
 
 def test_a_list_that_was_too_short_for_a_while_begins_no_growth(volume: Volume) -> None:
@@ -97,7 +113,6 @@ def test_a_list_that_was_too_short_for_a_while_begins_no_growth(volume: Volume) 
 
 def test_a_list_without_its_own_name_says_why_it_does_not_grow(volume: Volume) -> None:
     run_alone(volume)
-    assert not start(volume, OWN).short_list
     assert 'lacks its own name' in start(volume, OTHERS).growth
     assert not start(volume).growth and volume.is_growing
 
@@ -113,7 +128,9 @@ def test_the_state_follows_the_file_of_the_master(volume: Volume) -> None:
     assert group.state(is_busy=False).cluster_id is None
 
 
-def test_a_damaged_state_has_no_cluster(volume: Volume) -> None:
+def test_an_unfinished_creation_or_a_damaged_state_is_no_cluster(volume: Volume) -> None:
+    save_cluster(volume, is_committed=False)
+    assert volume.cluster() == SavedCluster()
     (volume.path / STATE).write_bytes(b'damaged')
     assert volume.cluster() == SavedCluster()
 
@@ -121,7 +138,7 @@ def test_a_damaged_state_has_no_cluster(volume: Volume) -> None:
 def test_a_newcomer_backs_up_only_once_it_has_a_vote_or_copies(volume: Volume) -> None:
     group = start(volume)
     assert not group.has_joined
-    report(group, Standing(has_copies=True))
+    report(group, has_copies=True)
     assert group.has_joined
     report(group)
     save_cluster(volume)
@@ -132,7 +149,7 @@ def test_the_nodes_of_a_left_over_volume_stay_stopped_until_it_is_emptied(volume
     save_cluster(volume)
     group = start(volume)
     assert not group.is_held
-    report(group, Standing(is_left_over=True))
+    report(group, is_left_over=True)
     group.report({})
     assert group.is_held and group.state(is_busy=False).is_held
     group.begin_again()
@@ -151,13 +168,15 @@ def test_a_full_disk_is_an_obstacle_to_a_restore(tmp_path: Path) -> None:
         assert 'is full' in start(Volume(str(tmp_path / 'small'))).state(is_busy=False).obstacle
 
 
-@pytest.mark.parametrize('is_known_at_start', [True, False])
-def test_a_mount_point_is_an_obstacle_to_a_restore(volume: Volume, is_known_at_start: bool) -> None:
-    group = start(volume)
-    if not is_known_at_start:
-        assert not group.state(is_busy=False).obstacle
+def test_a_mount_point_is_an_obstacle_to_a_restore(volume: Volume) -> None:
     with closing(SmallDisk(volume.path / (DATABASE + '-large'), MiB)):
-        if not is_known_at_start:
-            assert not group.check_movable()
+        group = start(volume)
         assert 'is a mount point' in group.state(is_busy=False).obstacle
+        assert not group.check_movable()
     assert group.check_movable() and not group.state(is_busy=False).obstacle
+
+
+def test_a_failed_move_shows_long_enough_for_the_restore_to_see_it(volume: Volume) -> None:
+    group = start(volume)
+    group.note_unmovable('permission denied')
+    assert group.state(is_busy=False).obstacle == 'permission denied'

@@ -6,8 +6,8 @@ import pytest
 from ...local.control import Message
 from ...protocol.types import PlaceState
 from ...server.admission import ASKING, FIRST_LOOK, ON_ALL_SERVERS, REFUSED, Admission
-from ...server.volume import DATABASE, STATE, Volume
-from .volumes import THREE, run_alone, save_cluster, start_with
+from ...server.volume import AWAITS_RESTORE, DATABASE, STATE, Volume
+from .volumes import OTHERS, THREE, run_alone, save_cluster, start_with
 
 OF_GROUP = 'the server c does not answer'
 
@@ -111,7 +111,7 @@ def test_a_growing_server_first_asks_the_others_but_not_forever(volume: Volume) 
 
 def test_a_growing_server_that_is_not_listed_has_nobody_to_ask(volume: Volume) -> None:
     run_alone(volume)
-    assert not start(volume, None, '127.0.0.1:10200 127.0.0.1:10300').refusal()
+    assert not start(volume, None, OTHERS).refusal()
 
 
 # -- a restore ------------------------------------------------------------------------------------
@@ -127,3 +127,11 @@ def test_an_emptied_member_keeps_the_new_cluster_closed(volume: Volume, backup: 
     admission.report({'is_free': has_backup})
     assert admission.place is PlaceState.TAKEN
     assert admission.refusal().endswith(ON_ALL_SERVERS)
+
+
+def test_a_crash_between_the_two_marks_leaves_the_restored_site_open(volume: Volume) -> None:
+    volume.set_aside()
+    save_cluster(volume)
+    (volume.path / AWAITS_RESTORE).unlink()
+    admission = start(volume, None)
+    assert admission.place is PlaceState.NONE and not admission.refusal()

@@ -169,6 +169,7 @@ def test_it_stays_stopped_while_the_others_restart() -> None:
     assert stands(held, old('b', False), member('c')).is_left_over
     assert stands(held, SILENT, SILENT).is_left_over
     assert not stands(held, member('b'), member('c')).is_left_over
+    assert not stands(held, new('b'), new('c')).is_left_over
     assert not stands(held, old('b', False, cluster_id=THIRD), SILENT).is_left_over
 
 
@@ -223,6 +224,11 @@ def test_empty_volumes_that_form_no_cluster_say_why() -> None:
     assert 'it can grow later' in stands(member('a'), member('b'), SILENT, has_waited=True).why_down
     different = replace(empty, peers=(member('b'), member('c', masters=MASTERS[1:])))
     assert standing(different, '').why_down == why_not_together(different) != ''
+
+
+def test_a_cluster_that_is_down_names_the_member_with_another_list() -> None:
+    others = old('b', False), old('c', False, masters=MASTERS[1:])
+    assert 'c has other NEO_MASTERS' in stands(old('a', False), *others, has_waited=True).why_down
 
 
 def test_only_the_server_of_the_primary_warns_of_one_copy() -> None:

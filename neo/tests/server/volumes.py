@@ -13,16 +13,20 @@ from ...server.settings import Settings
 from ...server.volume import DATABASE, STATE, Volume
 
 OWN = '127.0.0.1:10100'
-THREE = OWN + ' 127.0.0.1:10200 127.0.0.1:10300'
+OTHERS = '127.0.0.1:10200 127.0.0.1:10300'
+THREE = OWN + ' ' + OTHERS
 SITE = b'site' * 4
 
 
-def save_cluster(volume: Volume, masters: str = 'M1 M2 M3', replicas: int = 1) -> None:
+def save_cluster(volume: Volume, masters: str = 'M1 M2 M3', replicas: int = 1,
+                 is_committed: bool = True) -> None:
     (volume.path / DATABASE).write_bytes(b'data')
     table = PartitionTable(1, 1, replicas, [{'S1': CellState.UP_TO_DATE}], masters.split())
     with closing(StateFile(str(volume.path / STATE))) as file:
         state = State(file, 'main', b'i' * 16)
-        state.put(cluster_id=SITE, table=table.pack(), in_force=table.pack())
+        state.put(cluster_id=SITE, table=table.pack())
+        if is_committed:
+            state.put(in_force=table.pack())
         state.commit()
 
 

@@ -117,6 +117,15 @@ def test_every_node_is_needed(absent: str, refusal: str) -> None:
     assert refusal in Simulated(sim).refused('start', '--force', '-y')
 
 
+def test_a_spare_does_not_replace_a_cluster_that_has_outgrown_its_autostart() -> None:
+    sim = committed(0, storages=3, partitions=6, replicas=0, stateful=MASTERS[:1])
+    sim.autostart = 1
+    sim.kill('C1', 'C2', 'M1', 'S2', 'S3')
+    sim.restart('M1')
+    empty(sim, 'S1')
+    assert 'start 3 empty storages' in Simulated(sim).refused('start', '--force', '-y')
+
+
 def test_a_master_of_an_earlier_release_cannot_forget() -> None:
     sim = trio()
     sim.world.machines['M3'].versions = OLDEST, NEO_2_8
