@@ -3,13 +3,13 @@ from ..lab import wait_until
 from ..mishaps import expect
 from ..traffic import Traffic
 from . import restores
-from .stack import BACKUP, Stack
+from .site import BACKUP, Site
 
 OWNER = '1234:1234'
 ADVICE = '`(chown -R %s DIRECTORY)` for the directory that is mounted at %%s' % OWNER
 
 
-def confine(site: Stack, traffic: Traffic) -> None:
+def confine(site: Site, traffic: Traffic) -> None:
     """Follow the log's advice for each mount. A restore must work under these conditions too."""
     site.neo['read_only'] = True
     site.neo['user'] = OWNER

@@ -3,13 +3,13 @@ import re
 
 from ..mishaps import expect
 from ..traffic import Traffic
-from .stack import Stack
+from .site import Site
 
 LIMIT = 170     # MB
 
 
-def measure(site: Stack, traffic: Traffic) -> None:
-    """Podman runs without cgroups here, so add up the proportional sets of the processes."""
+def measure(site: Site, traffic: Traffic) -> None:
+    """Docker has no memory cgroup here, so add up the proportional sets of the processes."""
     traffic.verify()
     total = anonymous = 0.0
     for pid, name in site.processes().items():

@@ -5,12 +5,15 @@ from typing import Any
 
 import yaml
 
+from ..docker.engine import PROJECT
+from ..docker.swarm import Swarm
 from ..lab import wait_until
+from ..manual import sides
 from ..mishaps import expect
-from ..podman import Podman
+from ..plone import PORT
 from ..traffic import Traffic
 from . import project
-from .stack import PAGE, PROJECT, Stack
+from .site import PAGE, Site
 
 MOVE, AFTER, RETURN = 'Move the site', 'After the move', 'Return to RelStorage'
 HISTORY = 'Keep or limit the history'
@@ -18,11 +21,12 @@ BUILD = 'docker build --quiet -t site-backend backend'
 COMPLETE, TOO_EARLY = 'has all', 'Do not switch yet'
 
 
-def start_on_relstorage(podman: Podman) -> Stack:
+def start_on_relstorage(swarm: Swarm) -> Site:
     for name, text in project.FILES.items():
-        podman.machine.write('%s/%s' % (PROJECT, name), text)
-    site = Stack(podman, 'site', yaml.safe_load(project.STACK))
-    site.type('uv lock --directory backend', BUILD, 'mkdir -p /srv/site/data')
+        swarm.manager.machine.write('%s/%s' % (PROJECT, name), text)
+    site = Site(swarm, 'site', yaml.safe_load(project.STACK), PORT)
+    site.type('uv lock --directory backend', BUILD, 'mkdir -p /srv/site/data',
+              'docker network create --driver overlay nw-public')
     # Two backends would both try to fill the empty database.
     site.backend['deploy']['replicas'] = 1
     site.deploy()
@@ -32,7 +36,7 @@ def start_on_relstorage(podman: Podman) -> Stack:
     return site
 
 
-def move(site: Stack, traffic: Traffic) -> None:
+def move(site: Site, traffic: Traffic) -> None:
     """Take the page's longer way, in which the first copy is made while the editor works."""
     site.lab.substitute('during a move, visitors ask for no new edit, and for no new image scale')
     _prepare(site)
@@ -57,21 +61,19 @@ def move(site: Stack, traffic: Traffic) -> None:
     site.wait_until_gone('db')
     summary = site.type(site.lab.manual.quoted(PAGE, AFTER, 'docker exec'))
     expect('RUNNING' in summary, summary)
-    site.follow(HISTORY)
+    site.converse(*site.lab.manual.block(PAGE, HISTORY))
     expect('collect-every 7 days' in site.type('docker exec NEO neoctl print summary'),
            'deleted objects stay')
 
 
-def _prepare(site: Stack) -> None:
+def _prepare(site: Site) -> None:
     manual = site.lab.manual
-    # The stack gets the page's diff, so the example is only read.
-    site.type('docker stack config -c ~/deploy/container/stack.yaml | grep NEO_ADVERTISE')
     site.follow(MOVE)
     site.type(manual.quoted(PAGE, MOVE, 'install -d'))
     line = manual.listing(PAGE, MOVE, 'dockerfile').strip()
     site.type('echo %s >> backend/Dockerfile' % shlex.quote(line), BUILD)
     diff = manual.listing(PAGE, MOVE, 'diff').replace('NODE', site.machine.name)
-    after = '\n'.join(line[1:] for line in diff.splitlines() if not line.startswith('-'))
+    _, after = sides(diff)
     _merge(site.file, yaml.safe_load(after))
     site.neo['networks'] = copy.copy(site.file['services']['db']['networks'])
 
@@ -84,13 +86,17 @@ def _merge(file: Any, additions: Any) -> None:
             file[key] = value
 
 
-def _switch_too_early(site: Stack) -> None:
+def _failed_starts(site: Site) -> int:
+    return sum(event.exit_code == '1' for event in site.events('backend', 'die'))
+
+
+def _switch_too_early(site: Site) -> None:
     """A backend that started on the incomplete copy would fork the site."""
     old_backends = site.containers('backend')
-    failures = len(site.events('backend', 'exited with 1'))
+    failures = _failed_starts(site)
     address = site.backend['environment'].pop('RELSTORAGE_DSN')
     site.deploy(wait=False)
-    wait_until(lambda: expect(len(site.events('backend', 'exited with 1')) > failures,
+    wait_until(lambda: expect(_failed_starts(site) > failures,
                               'a backend has started on the incomplete copy'))
     site.wait_for_log('backend', 'the application cannot start, because the migration.*')
     site.backend['environment']['RELSTORAGE_DSN'] = address
@@ -98,7 +104,7 @@ def _switch_too_early(site: Stack) -> None:
     expect(site.containers('backend') == old_backends, 'Swarm has replaced a backend')
 
 
-def return_to_relstorage(site: Stack, traffic: Traffic) -> None:
+def return_to_relstorage(site: Site, traffic: Traffic) -> None:
     create, export = site.lab.manual.block(PAGE, RETURN)
     environment = site.backend['environment']
     site.file['services']['db'] = yaml.safe_load(project.STACK)['services']['db']
@@ -116,6 +122,6 @@ def return_to_relstorage(site: Stack, traffic: Traffic) -> None:
         del environment['RELSTORAGE_READ_ONLY']
         site.deploy()
     # From now on, only PostgreSQL can have answered.
-    site.file['services'] = {name: site.file['services'][name] for name in ('backend', 'db')}
+    del site.file['services']['neo']
     site.deploy()
-    site.wait_until_gone('neo.?')
+    site.wait_until_gone('neo')

@@ -7,45 +7,35 @@ from ..lab import wait_until
 from ..mishaps import expect
 from ..traffic import Ledger, Traffic
 from .restores import OBSERVATION
-from .stack import BACKUP, PAGE, Stack
+from .site import BACKUP, PAGE, Site
 
 LAPTOP = 'Copy production to a laptop'
 PORT = 8081
 GROUP = 2000        # of a copy, so that any file that it creates can be told apart
 
 
-def _copy_of(site: Stack, name: str) -> Stack:
-    other = Stack(site.podman, name, copy.deepcopy(site.file))
+def _copy_of(site: Site, name: str) -> Site:
+    other = Site(site.swarm, name, copy.deepcopy(site.file), PORT)
     other.file['volumes']['neo'] = {}
-    other.backend['ports'] = ['%d:8080' % PORT]
     other.backend['deploy']['replicas'] = 0
     return other
 
 
-def laptop(site: Stack, traffic: Traffic) -> None:
+def laptop(site: Site, traffic: Traffic) -> None:
     """Run the page's block. The copy must have the last transaction of the backup's files."""
-    last_tid = r'last_tid = (\S+)'
     with traffic.without_edits():
-        expected, = re.findall(last_tid, site.type('docker exec NEO neoctl print ids'))
-        _wait_for_backup(site, expected)
+        expected = site.last_tid()
+        site.wait_for_backup(expected)
         # A file may vanish while the backup runs.
         wait_until(lambda: site.type('rm -rf production; cp -a %s production' % BACKUP))
     site.follow(LAPTOP)
-    found, = re.findall(last_tid, site.type('docker exec neo neoctl print ids'))
+    found, = re.findall(r'last_tid = (\S+)', site.type('docker exec neo neoctl print ids'))
     # A visitor's first view of a scale is a commit too.
     expect(found >= expected, 'the copy ends at %s, before %s' % (found, expected))
     site.type('docker rm --force neo')
 
 
-def _wait_for_backup(site: Stack, tid: str) -> None:
-    def check() -> None:
-        summary = site.machine.run('podman exec %s neoctl print summary' % site.container('neo'))
-        saved = re.findall(r'(?m)^backup .* up to (0x\w+)', summary)
-        expect(saved and saved[0] >= tid, summary)
-    wait_until(check)
-
-
-def staging(site: Stack, traffic: Traffic) -> None:
+def staging(site: Site, traffic: Traffic) -> None:
     """A second stack reads the backup that production is writing, and then goes its own way."""
     other = _copy_of(site, 'staging')
     other.neo['volumes'] = ['neo:/var/lib/neo', BACKUP + ':/production:ro']
@@ -53,8 +43,7 @@ def staging(site: Stack, traffic: Traffic) -> None:
     ledger = Ledger(site.lab.address(site.machine.name), PORT)
     for edit in list(traffic.ledger.edits):
         ledger.record(edit)
-    last_tid, = re.findall(r'last_tid = (\S+)', site.type('docker exec NEO neoctl print ids'))
-    _wait_for_backup(site, last_tid)
+    site.wait_for_backup(site.last_tid())
     refresh = site.lab.manual.block(PAGE, LAPTOP)[-1]
     other.type(refresh.replace(' neo ', ' NEO '))
     other.scale('backend', 1)
@@ -71,7 +60,7 @@ def staging(site: Stack, traffic: Traffic) -> None:
     other.remove()
 
 
-def copied_file(site: Stack, traffic: Traffic) -> None:
+def copied_file(site: Site, traffic: Traffic) -> None:
     """Somebody deploys production's file again, with its backup: first on an empty volume, then on
     a copy of production's."""
     other = _copy_of(site, 'copy')

@@ -1,46 +1,53 @@
-"""The machine that is the only node of the imitated Swarm, with its base images."""
+"""The machine that is the only node of the Swarm, with its base images."""
+import json
 import shutil
 from collections.abc import Iterator
 from contextlib import contextmanager
-from pathlib import Path
+from typing import NamedTuple
 
 from .. import cache
+from ..docker.engine import Engine
+from ..docker.swarm import Swarm, open_swarm
 from ..lab import Lab
-from ..podman import PYTHON_VERSION, Podman, base_system, open_podman
+from ..podman import BASE, PYTHON_VERSION, base_system
 from . import plone_images, postgres_image
 
-EVENTS = '/var/log/swarm.log'
-DOCKER = '#!/bin/sh\nPYTHONPATH=/opt/imitation exec python3 -m swarm.docker "$@"\n'
-MANAGER = 'PYTHONPATH=/opt/imitation python3 -m swarm.manager >>%s 2>&1 &' % EVENTS
-SUBSTITUTIONS = (
-    'Swarm itself has not run: a daemon of ours imitates its updates, health checks and names',
-    "`docker` is a script over Podman, except for `docker stack config`, which reads each file",
-    "one bridge stands for Swarm's networks, /etc/hosts for its DNS, and nftables for its balancer",
-    'a published port stands for Traefik, and a backend finishes its requests before it is stopped',
-)
+EVENTS = '/var/log/docker-events.log'
+RECORD_EVENTS = ("docker events --format '{{json .}}' -f type=container"
+                 " -f event=start -f event=health_status -f event=kill -f event=die >%s &" % EVENTS)
+PROXY = 'proxy'
+PROXY_DOCKERFILE = 'FROM %s\nRUN apt-get update && apt-get install -y socat\n' % BASE
 
 
-def install_swarm(podman: Podman) -> None:
-    machine = podman.machine
-    for text in SUBSTITUTIONS:
-        podman.lab.substitute(text)
-    shutil.copytree(Path(__file__).with_name('swarm'), machine.path('/opt/imitation/swarm'))
-    machine.write('/usr/local/bin/docker', DOCKER, 0o755)
-    machine.run('mkdir /run/swarm\n' + MANAGER)
+class Event(NamedTuple):
+    time: float
+    container: str
+    action: str         # as in `docker events`
+    exit_code: str
+
+
+def read_events(node: Engine) -> list[Event]:
+    *lines, _unfinished = node.machine.path(EVENTS).read_text().split('\n')
+    events = []
+    for fields in map(json.loads, lines):
+        attributes = fields['Actor']['Attributes']
+        events.append(Event(fields['timeNano'] / 1e9, attributes['name'], fields['Action'],
+                            attributes.get('exitCode', '')))
+    return events
 
 
 @contextmanager
-def open_node(lab: Lab) -> Iterator[Podman]:
+def open_node(lab: Lab) -> Iterator[Swarm]:
     system = base_system()
-    layers = [plone_images.downloads(lab, system), lab.with_packages('docker-cli', system)]
-    with open_podman(lab, layers) as podman:
-        shutil.copytree(cache.wheels(PYTHON_VERSION), podman.machine.path(plone_images.WHEELS),
+    with open_swarm(lab, [plone_images.downloads(lab, system)], has_registry=False) as swarm:
+        node = swarm.install('engine')
+        swarm.init(node)
+        shutil.copytree(cache.wheels(PYTHON_VERSION), node.machine.path(plone_images.WHEELS),
                         dirs_exist_ok=True)
-        postgres_image.provide(podman, system)
-        plone_images.provide(podman, system)
-        install_swarm(podman)
-        try:
-            yield podman
-        except cache.Failure:
-            print(podman.machine.attempt('tail -n 40 ' + EVENTS)[1])
-            raise
+        swarm.provide_debian(node)
+        postgres_image.provide(node, system)
+        plone_images.provide(node, system)
+        lab.substitute('socat stands for Traefik')
+        node.build(PROXY, PROXY_DOCKERFILE)
+        node.machine.run(RECORD_EVENTS)
+        yield swarm

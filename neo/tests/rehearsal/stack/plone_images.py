@@ -6,8 +6,8 @@ import shutil
 from pathlib import Path
 
 from .. import plone
+from ..docker.engine import Engine
 from ..lab import Lab
-from ..podman import Podman
 
 BUILDER = 'docker.io/plone/server-builder:uv-3.13'
 RUNTIME = 'docker.io/plone/server-prod-config:uv-3.13'
@@ -164,8 +164,8 @@ def downloads(lab: Lab, system: Path) -> Path:
     return lab.layer('plone-wheels', DOWNLOAD, [lab.with_packages(PACKAGES, system)], system)
 
 
-def provide(podman: Podman, system: Path) -> None:
-    lab = podman.lab
+def provide(node: Engine, system: Path) -> None:
+    lab = node.lab
     lab.substitute("Plone's images for uv are debootstrap trees, with an entry script of our own")
     lab.substitute("the builder's image already has Plone, and uv installs from a directory")
     packages = lab.with_packages(PACKAGES, system)
@@ -174,11 +174,12 @@ def provide(podman: Podman, system: Path) -> None:
 
     # Only a machine that is online starts no services.
     source = lab.machine('image', [installed, *below], online=True, system=system)
-    source.run('rm -r /data ' + WHEELS)
-    podman.import_configured(BUILDER, source.path('/'), BUILDER_SETTINGS)
+    source.run('rm -r /data')
+    shutil.copytree(node.machine.path(WHEELS), source.path(WHEELS), dirs_exist_ok=True)
+    node.import_image(BUILDER, source.path('/'), BUILDER_SETTINGS)
 
     source = lab.machine('image', [packages], online=True, system=system)
     shutil.copytree(installed / 'data/cache', source.path('/data/cache'))
     source.run(USER + 'chown -R plone: /data')
-    podman.import_configured(RUNTIME, source.path('/'), RUNTIME_SETTINGS)
+    node.import_image(RUNTIME, source.path('/'), RUNTIME_SETTINGS)
     lab.machines.pop('image').destroy()

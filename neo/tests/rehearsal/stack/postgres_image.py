@@ -1,7 +1,7 @@
 """A substitute for PostgreSQL's official image, with Debian's server."""
 from pathlib import Path
 
-from ..podman import Podman
+from ..docker.engine import Engine
 
 NAME = 'docker.io/library/postgres:17'
 ENTRY_SCRIPT = '''#!/bin/bash -e
@@ -25,11 +25,11 @@ CMD ["postgres"]
 '''
 
 
-def provide(podman: Podman, system: Path) -> None:
-    lab = podman.lab
+def provide(node: Engine, system: Path) -> None:
+    lab = node.lab
     lab.substitute(NAME + " is a debootstrap tree with Debian's server")
     packages = lab.with_packages('postgresql-17 gosu', system)
     source = lab.machine('image', [packages], online=True, system=system)
     source.write('/usr/local/bin/docker-entrypoint.sh', ENTRY_SCRIPT, 0o755)
-    podman.import_configured(NAME, source.path('/'), SETTINGS)
+    node.import_image(NAME, source.path('/'), SETTINGS)
     lab.machines.pop('image').destroy()

@@ -25,7 +25,6 @@ container = %r
 [tool.uv]
 environments = ["sys_platform == 'linux' and implementation_name == 'cpython'"]
 ''' % (plone_images.REQUIREMENTS, plone_images.CONTAINER_REQUIREMENTS)
-# The published port stands for Traefik, which also sends requests only to healthy tasks.
 STACK = '''\
 version: '3.8'
 
@@ -36,8 +35,6 @@ services:
       RELSTORAGE_DSN: "dbname='plone' user='plone' host='db' password='plone'"
     depends_on:
       - db
-    ports:
-      - 8080:8080
     networks:
       - nw-public
       - nw-internal

@@ -3,39 +3,38 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 
+from ..docker.stack import NEXT_RELEASE
 from ..lab import wait_until
 from ..mishaps import expect
 from ..traffic import Traffic
-from .stack import Stack
+from .site import HEALTHY, Site
 
 HARMLESS_ABSENCE = 30.0         # seconds for which no request may fail
 LONG_ABSENCE = 300.0
-NEXT_RELEASE = '''git clone --quiet REPOSITORY /srv/next && cd /srv/next &&
-sed -i "/^__version__/s/'$/+next'/" neo/own_version.py &&
-docker build --quiet -t neo:next -f deploy/container/Containerfile .'''
 
 
 @contextmanager
-def _unnoticed(site: Stack, traffic: Traffic) -> Iterator[None]:
+def _unnoticed(site: Site, traffic: Traffic) -> Iterator[None]:
     """The block makes Swarm replace the task. No request may fail, and no backend."""
-    starts = len(site.events('neo', 'running'))
+    starts = len(site.events('neo', HEALTHY))
+    stops = len(site.events('neo', 'kill', 'die'))
     with site.keeping('backend'):
         yield
-        wait_until(lambda: expect(len(site.events('neo', 'running')) > starts, 'neo is not back'))
+        wait_until(lambda: expect(len(site.events('neo', HEALTHY)) > starts, 'neo is not back'))
         traffic.check()
-    absence = site.events('neo', 'running')[-1] - site.events('neo', 'stopping')[-1]
+    absence = site.events('neo', HEALTHY)[-1].time - site.events('neo', 'kill', 'die')[stops].time
     site.lab.say('no request has failed, although neo was away for %.1f s' % absence)
     expect(absence <= HARMLESS_ABSENCE, 'neo was away for too long')
 
 
-def replace(site: Stack, traffic: Traffic) -> None:
+def replace(site: Site, traffic: Traffic) -> None:
     """Update the service, kill its task, and keep it away for nearly as long as is promised."""
     with _unnoticed(site, traffic):
         old = site.container('neo')
         site.neo['environment']['UPDATED'] = 'yes'
         site.deploy()
-        site.podman.expect_clean_exit(old)
-    start_time = site.events('neo', 'running')[-1] - site.events('neo', 'starting')[-1]
+        expect(site.node.inspect(old.name)['State']['ExitCode'] == 0, 'neo did not stop cleanly')
+    start_time = site.events('neo', HEALTHY)[-1].time - site.events('neo', 'start')[-1].time
     with _unnoticed(site, traffic):
         site.type('kill -KILL %d' % site.pid('neo'))
     with _unnoticed(site, traffic):
@@ -46,35 +45,35 @@ def replace(site: Stack, traffic: Traffic) -> None:
         site.scale('neo', 1)
 
 
-def hang(site: Stack, traffic: Traffic) -> None:
+def hang(site: Site, traffic: Traffic) -> None:
     """A storage that hangs makes the task unhealthy, so that Swarm replaces it."""
-    starts = len(site.events('neo', 'running'))
+    starts = len(site.events('neo', HEALTHY))
     with traffic.outage():
         # Its descendants have the same name.
         storage = next(pid for pid, name in site.processes().items() if name == 'neostorage')
         site.type('kill -STOP %d' % storage)
         began = time.time()
-        wait_until(lambda: expect(len(site.events('neo', 'running')) > starts, 'neo still hangs'))
+        wait_until(lambda: expect(len(site.events('neo', HEALTHY)) > starts, 'neo still hangs'))
         site.lab.say('neo was replaced after %.0f s' % (time.time() - began))
         site.wait_until_converged()
 
 
-def upgrade(site: Stack, traffic: Traffic) -> None:
+def upgrade(site: Site, traffic: Traffic) -> None:
     site.lab.substitute('the new tag is this commit with another version number')
-    site.type(NEXT_RELEASE)
+    site.type(NEXT_RELEASE % 'neo:next')
     with _unnoticed(site, traffic):
         site.neo['image'] = 'neo:next'
         site.deploy()
     expect('+next' in site.type('docker exec NEO neoctl --version'), 'the old release still runs')
 
 
-def long_outage(site: Stack, traffic: Traffic) -> None:
+def long_outage(site: Site, traffic: Traffic) -> None:
     """Swarm replaces the backends meanwhile, and nobody helps them afterwards."""
     with traffic.outage():
         site.scale('neo', 0)
         time.sleep(LONG_ABSENCE)
-        expect(not site.machine.run('docker service ls | grep "^%s_backend converged" || true'
-                                    % site.name), 'the backends are healthy without a database')
+        expect('backend' in site.incomplete_services(),
+               'the backends are healthy without a database')
         site.scale('neo', 1)
         began = time.monotonic()
         site.wait_until_converged()

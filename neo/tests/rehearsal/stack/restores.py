@@ -1,24 +1,20 @@
 """The site is restored from its continuous backup, after one accident or another."""
 import math
-import re
-import shlex
 import time
-from datetime import UTC, datetime
 
 from ..lab import wait_until
 from ..mishaps import expect
+from ..terminal import time_argument
 from ..traffic import Traffic
-from .stack import BACKUP, PAGE, Stack
+from .site import BACKUP, PAGE, Site
 
 RESTORE = 'Back up and restore'
 LAST_SECONDS = 10.0             # before the loss of a volume, in which edits may be lost
 OBSERVATION = 25.0              # seconds in which a server would have written twice to the backup
-DIALOG = '/run/dialog'
-KEYBOARD = '/run/keyboard'
 FILES = 'find %s -type f -printf "%%p %%s %%T@\\n" | sort' % BACKUP
 
 
-def bad_night(site: Stack, traffic: Traffic) -> None:
+def bad_night(site: Site, traffic: Traffic) -> None:
     """Somebody deletes a page, and the editor works on."""
     ledger = traffic.ledger
     page = 'precious%d' % len(ledger.edits)
@@ -44,7 +40,7 @@ def bad_night(site: Stack, traffic: Traffic) -> None:
     _resume(site)
 
 
-def lost_volume(site: Stack, traffic: Traffic) -> None:
+def lost_volume(site: Site, traffic: Traffic) -> None:
     """The task dies while the editor works, and the next one gets an empty volume."""
     with traffic.outage():
         lost_at = time.time()
@@ -54,13 +50,13 @@ def lost_volume(site: Stack, traffic: Traffic) -> None:
         _restore_latest(site, traffic, lost_at)
     site.expect_ok()
     earlier = site.type('docker exec NEO neoctl restore --in-place -n --at %s'
-                        % _time(lost_at - 2 * LAST_SECONDS))
+                        % time_argument(lost_at - 2 * LAST_SECONDS))
     expect('would restore' in earlier, earlier)
     traffic.verify()
     _return_to_old_volume(site, traffic)
 
 
-def _return_to_old_volume(site: Stack, traffic: Traffic) -> None:
+def _return_to_old_volume(site: Site, traffic: Traffic) -> None:
     """It was not lost after all, but it lacks all that has happened since the restore."""
     with traffic.outage():
         site.scale('neo', 0)
@@ -79,7 +75,7 @@ def _return_to_old_volume(site: Stack, traffic: Traffic) -> None:
         site.wait_until_converged()
 
 
-def damage(site: Stack, traffic: Traffic) -> None:
+def damage(site: Site, traffic: Traffic) -> None:
     """The database cannot be opened. The task must stay, so that `exec` can run the restore."""
     with traffic.outage():
         lost_at = time.time()
@@ -91,14 +87,14 @@ def damage(site: Stack, traffic: Traffic) -> None:
     site.type('ls %s/set-aside-*/storage.sqlite' % site.volume())
 
 
-def _give_volume(site: Stack, which: str) -> None:
+def _give_volume(site: Site, which: str) -> None:
     """On another node, the same name would mean another volume."""
     site.lab.substitute("another volume's name stands for a task that moves to another node")
     site.file['volumes']['neo'] = {} if which == 'original' else {'name': 'site_neo_' + which}
     site.deploy(wait=False)
 
 
-def _restore_latest(site: Stack, traffic: Traffic, lost_at: float) -> None:
+def _restore_latest(site: Site, traffic: Traffic, lost_at: float) -> None:
     with traffic.without_edits():
         at_risk = traffic.ledger.forget_since(lost_at - LAST_SECONDS)
         _restore(site, None)
@@ -113,44 +109,17 @@ def _restore_latest(site: Stack, traffic: Traffic, lost_at: float) -> None:
     _resume(site)
 
 
-def _time(moment: float) -> str:
-    return shlex.quote(datetime.fromtimestamp(moment, UTC).strftime('%F %T +00:00'))
-
-
-def _restore(site: Stack, moment: float | None) -> None:
+def _restore(site: Site, moment: float | None) -> None:
     command, = site.lab.manual.block(PAGE, RESTORE)
     command = command.partition(' --at ')[0]
     if moment:
-        command += ' --at ' + _time(moment)
+        command += ' --at ' + time_argument(moment)
     _converse(site, command)
 
 
-def _converse(site: Stack, command: str) -> None:
-    """Run the page's command on a terminal, and do what it asks for."""
-    command = command.replace(' NEO ', ' %s ' % site.container('neo'))
-    site.lab.say('%s# %s' % (site.machine.name, command))
-    began = time.monotonic()
-    site.machine.run('true >%s; rm -f %s; mkfifo %s' % (DIALOG, KEYBOARD, KEYBOARD))
-    terminal = site.machine.start('timeout 600 script -qefc %s %s <>%s >/dev/null'
-                                  % (shlex.quote(command), DIALOG, KEYBOARD))
-    stop = site.lab.manual.quoted(PAGE, RESTORE, 'docker service scale')
-    dialog = site.machine.path(DIALOG)
-    has_stopped = False
-    answers = 0
-    while terminal.poll() is None:
-        text = dialog.read_text()
-        if 'stop the applications now' in text and not has_stopped:
-            site.type(stop.replace('STACK', site.name))
-            has_stopped = True
-        if text.count('(yes/no)') > answers:
-            site.machine.run('echo yes >' + KEYBOARD)
-            answers += 1
-        time.sleep(0.2)
-    terminal.communicate()
-    text = re.sub(r'\n+', '\n' + ' ' * 12, dialog.read_text())
-    site.lab.say('after %.0f s: %s' % (time.monotonic() - began, text))
-    expect(not terminal.returncode, 'the command exited with %d' % terminal.returncode)
+def _converse(site: Site, command: str) -> None:
+    site.converse(command, site.lab.manual.quoted(PAGE, RESTORE, 'docker service scale'))
 
 
-def _resume(site: Stack) -> None:
+def _resume(site: Site) -> None:
     _converse(site, site.lab.manual.quoted(PAGE, RESTORE, 'docker exec -it NEO neoctl resume'))

@@ -4,12 +4,12 @@ from collections.abc import Callable
 
 from ..lab import Lab
 from ..traffic import Traffic
-from . import confinement, growth, memory, moves, neighbors, replacements, restores
+from . import confinement, memory, moves, neighbors, replacements, restores
 from .node import open_node
-from .stack import Stack
+from .site import Site
 
 VISITORS = 4        # enough to occupy all threads of both backends while they wait
-STEPS: dict[str, Callable[[Stack, Traffic], None]] = {
+STEPS: dict[str, Callable[[Site, Traffic], None]] = {
     'memory': memory.measure,
     'replace': replacements.replace,
     'hang': replacements.hang,
@@ -22,7 +22,6 @@ STEPS: dict[str, Callable[[Stack, Traffic], None]] = {
     'damage': restores.damage,      # its restore shows that no neighbor has become the default
     'confinement': confinement.confine,
     'long-outage': replacements.long_outage,
-    'growth': growth.grow,
     'return': moves.return_to_relstorage,
 }
 
@@ -30,9 +29,9 @@ STEPS: dict[str, Callable[[Stack, Traffic], None]] = {
 def rehearse(lab: Lab) -> None:
     names = os.environ.get('NEO_REHEARSAL_STEPS', ' '.join(STEPS)).split()
     steps = {'move': moves.move} | {name: STEPS[name] for name in names}
-    with open_node(lab) as podman:
-        site = moves.start_on_relstorage(podman)
-        with Traffic(lab, podman.machine.name, visitors=VISITORS) as traffic:
+    with open_node(lab) as swarm:
+        site = moves.start_on_relstorage(swarm)
+        with Traffic(lab, site.machine.name, visitors=VISITORS) as traffic:
             for name, step in steps.items():
                 lab.say('---- ' + name)
                 step(site, traffic)
