@@ -9,7 +9,10 @@ from typing import Any
 import pytest
 
 from ..advice import advised
+from ..buckets import running
 from ..daemons import Cluster
+from ..servers.minio import MinIO
+from ..servers.s3_server import ADMINISTRATOR
 from .installation import Installation
 from .media import in_bucket
 from .sites import Site, address, fails, succeeds
@@ -92,3 +95,28 @@ def test_a_successor_with_another_name_or_key_counts(site: Installation) -> None
         key = site.directory / 'backup.key'
         succeeds(site.directory / '3', *address(other), '--encryption-key', key)
         assert '/3 ' + LATER in fails(*export(first, site.directory))
+
+
+def test_credentials_that_cannot_list_the_parent(site: Installation,
+                                                 monkeypatch: pytest.MonkeyPatch) -> None:
+    def allow_listing(*prefixes: str) -> None:
+        statements = [
+            {'Effect': 'Allow', 'Action': ['s3:*Object'], 'Resource': ['arn:aws:s3:::*']},
+            {'Effect': 'Allow', 'Action': ['s3:ListBucket'], 'Resource': ['arn:aws:s3:::*'],
+             'Condition': {'StringLike': {'s3:prefix': prefixes}}}]
+        user = store.new_user_with({'Version': '2012-10-17', 'Statement': statements})
+        settings.write_text(user.profile('profile neobackup'))
+
+    settings = site.directory / 'aws.conf'
+    settings.write_text(ADMINISTRATOR.profile('profile neobackup'))
+    monkeypatch.setenv('AWS_CONFIG_FILE', str(settings))
+    store = running(MinIO)
+    store.client().create_bucket(Bucket='backups')
+    for number in 1, 2:
+        site.commit(b'%d' % number)
+        succeeds('s3://backups/main/%d' % number, '--endpoint', store.endpoint, '-f', site.conf)
+    restore = export('s3://backups/main/1', site.directory, '--endpoint', store.endpoint)
+    allow_listing('main/1/*', 'main/2/*')
+    assert LATER in fails(*restore)
+    allow_listing('main/1/*')
+    assert 'cannot see whether s3://backups/main/2' in succeeds(*restore)

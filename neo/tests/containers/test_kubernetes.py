@@ -1,4 +1,4 @@
-"""deploy/kubernetes. The rehearsal runs its pods."""
+"""deploy/kubernetes. The rehearsal's part `manifests` runs it."""
 import re
 
 import pytest

@@ -1,14 +1,15 @@
 """Builds the images, and runs them with Compose under a Plone site."""
 from ... import __version__
 from ..releases import PREVIOUS_COMMIT, PREVIOUS_RELEASE
-from . import plone, plone_image
-from .compose import CONTAINER, NODES, PAGE, Compose
-from .lab import Lab
+from . import plone, plone_image, terminal
+from .compose import CONTAINER, DIRECTORY, NODES, PAGE, Compose
+from .lab import Lab, wait_until
 from .mishaps import expect
 from .podman import open_podman
 from .traffic import Traffic
 
 UPGRADE, BACKUP = 'Upgrade the containers', 'Back up the volumes'
+MOVE = 'Move from Compose to one container'
 # Finds as many commits as its argument says, and adds one.
 COMMIT = '''podman-compose exec -T admin python3 - <<END
 import ZODB.config
@@ -55,7 +56,27 @@ def _try_a_cluster(compose: Compose) -> None:
     compose.type('podman-compose stop')
     for node in NODES:
         compose.podman.expect_clean_exit(CONTAINER % node)
+    _move_to_one_container(compose)
     compose.type('podman-compose down -v')
+
+
+def _move_to_one_container(compose: Compose) -> None:
+    compose.type('podman-compose up -d')
+    compose.follow_quoted(BACKUP, 'install')
+    name = compose.lab.manual.quoted(PAGE, MOVE, 'NEO_CLUSTER')
+    compose.type("sed -i '/NEO_ADVERTISE/a\\      %s' stack.yaml" % name)
+    compose.follow(MOVE)
+    wait_until(lambda: compose.run('podman-compose -f stack.yaml logs neo 2>&1 | grep -e --from'))
+    restore, = compose.lab.manual.block(PAGE, MOVE, 1)
+    restore = 'cd %s; %s' % (DIRECTORY, restore)
+    terminal.converse(compose.lab, compose.machine, restore, stop_applications=lambda: None)
+    server = 'podman-compose -f stack.yaml exec -T neo'
+    compose.run((COMMIT % 2).replace('podman-compose exec -T admin',
+                                     server + ' env NEO_MASTERS=neo'))
+    compose.type(server + ' neoctl resume -y')
+    wait_until(lambda: compose.run(server + ' neoctl print summary --check'))
+    compose.type('podman-compose -f stack.yaml down -v', 'git checkout stack.yaml',
+                 'rm -r /srv/backup/neo neo.secret')
 
 
 def _start_previous_release(compose: Compose) -> None:

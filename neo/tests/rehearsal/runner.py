@@ -30,7 +30,7 @@ PARTS = {
     'stack': 'stack.story:rehearse',
     'swarm': 'swarm.story:rehearse',
     'kubernetes': 'kubernetes.story:rehearse',
-    'pods': 'pods:rehearse',
+    'manifests': 'kubernetes.manifests:rehearse',
     'systemd': 'systemd:rehearse',
     'zeo-pip': 'zeo_pip:rehearse',
     'zeo-systemd': 'zeo_systemd:rehearse',
