@@ -99,6 +99,7 @@ class Admission:
             self._verdict = Verdict[message['verdict']]
         if message.get('is_up_to_date') and self._is_looking:
             self._verdict = Verdict.WAIT
+            self._is_own = True
         if message.get('awaits_cluster') and self._is_looking:
             # The cluster's start is not the store's fault, and applications wait for it anyway.
             self._looks_until = self._now + FIRST_LOOK
@@ -116,19 +117,32 @@ class Admission:
             self._looks_until = -inf
 
     def follow_group(self, refusal: str) -> None:
-        """Take note that the other members were asked."""
+        """Take note that the other members were asked.  Their answer can prolong the wait at the
+        start, but never closes a site that has opened."""
         self._refusal_of_group = refusal
-        self._asks_until = -inf
+        is_contested = refusal and self._is_asking and not self.awaits_restore
+        self._asks_until = inf if is_contested else -inf
+
+    def stand_still(self, now: float) -> None:
+        """The nodes and the job are stopped.  Once they run, all begins as after a start."""
+        self._now = now
+        self._has_admitted = False
+        self._forget_the_look()
+        if self._backup:
+            self._looks_until = now + FIRST_LOOK
+
+    def _forget_the_look(self) -> None:
+        self._verdict = None
+        self._is_free = self._is_own = False
+        self._problem = ''
 
     def admit(self) -> None:
         """A person has restored or accepted the data.  The next job looks at the backup again."""
         self._volume.end_wait()
         self.awaits_restore = False
         self._has_admitted = True
-        self._looks_until = -inf
-        self._verdict = None
-        self._is_free = self._is_own = False
-        self._problem = ''
+        self._looks_until = self._asks_until = -inf
+        self._forget_the_look()
 
     def join(self) -> bool:
         """The cluster of this new volume has the site, but that may be outdated.  Return whether
@@ -138,8 +152,7 @@ class Admission:
         if self._backup is None or self._is_free or self._is_own:
             return False
         self._looks_until = self._now + FIRST_LOOK
-        self._verdict = None
-        self._problem = ''
+        self._forget_the_look()
         return True
 
     def begin_again(self) -> None:
@@ -191,6 +204,8 @@ class Admission:
 
     @property
     def needs_decision(self) -> bool:
+        if self._is_asking and self._refusal_of_group:
+            return True
         return self.awaits_restore or self._verdict in (*WITHOUT_RIGHT, Verdict.EMPTIED)
 
     @property
@@ -199,14 +214,14 @@ class Admission:
         has_report = self._verdict or self._problem or self._backup is None
         if self._has_peers:
             has_report = self._refusal_of_group
-        return self._is_looking or self._is_asking or self.awaits_restore and not has_report
+        return self._is_looking or (self._is_asking or self.awaits_restore) and not has_report
 
     def refusal(self) -> str:
         """Return why applications cannot connect, or ''."""
         if self.awaits_restore and (why := self._volume.why_emptied(bool(self._backup))):
             return REFUSED + why + ON_ALL_SERVERS * self._has_peers
         if self._is_asking:
-            return ASKING
+            return REFUSED + self._refusal_of_group if self._refusal_of_group else ASKING
         if self.awaits_restore and self._has_peers:
             return self._refusal_as_member()
         if self._backup is None:

@@ -20,6 +20,8 @@ LEFT_OVER = ('this volume belongs to another cluster than the site on the other 
              ' master and storage stay stopped. To join that site, set the files of this volume'
              ' aside: run `%s`, and restart the server. If this volume has the real site, stop the'
              ' other servers instead, and restart this one')
+CONTESTED = ('another site is running on %s, and only the backup can tell which one is outdated. If'
+             ' this server cannot read its backup, see its log')
 STRANGER = 'the volume of the server %s belongs to another cluster: see the log there'
 FORCE = ('the volumes of %s are empty, so the cluster cannot start, although the others may have'
          ' all commits. If the earlier volumes are lost, run `neoctl start --force`')
@@ -31,6 +33,7 @@ ONE_COPY = ('the site has only one copy, so the loss of one server stops it. %s 
             ' replicas 1`, and then `neoctl tweak`')
 DIRECTORIES = ('%s back up into different directories, so a restore may miss the latest commits.'
                ' Give all servers the same bucket, or only one of them a directory')
+NOT_READ = PlaceState.UNKNOWN, PlaceState.UNREADABLE
 
 
 class Member(NamedTuple):
@@ -110,7 +113,7 @@ class View:
 
 class Standing(NamedTuple):
     has_site: bool = False              # the new volume need not wait for a restore any longer
-    refusal: str = ''                   # why it has to; '' while that is not known yet
+    refusal: str = ''                   # why applications have to wait, if that is known
     gives_way: bool = False             # its unused cluster is to be set aside, to join the site
     is_left_over: bool = False          # its master and storage are to stay stopped
     has_copies: bool = False            # its storage has, although its master was never added
@@ -134,8 +137,8 @@ def standing(view: View, set_aside_command: str) -> Standing:
         return Standing(is_left_over=True, why_down=text, problems=(text,))
     if not view.own.state.awaits_restore:
         is_replaceable = view.own_cluster is not None and not view.own.state.is_sole
-        return Standing(is_replaceable=is_replaceable, why_down=_why_down(view),
-                        problems=_problems(view))
+        return Standing(refusal=_why_contested(view), is_replaceable=is_replaceable,
+                        why_down=_why_down(view), problems=_problems(view))
     if _has_site(view):
         return Standing(has_site=True)
     return Standing(refusal=_refusal(view), why_down=_why_down(view))
@@ -242,14 +245,26 @@ def _is_left_over(view: View) -> bool:
         return False
     if own.is_held:                     # it must not serve while one of the others restarts
         return bool(view.strangers or view.absent)
-    if own.is_sole and own.place in (PlaceState.UNKNOWN, PlaceState.OWN):
+    if own.is_sole and own.place in (*NOT_READ, PlaceState.OWN):
         return False                    # the backup may show that the others are the leftovers
-    # Such a site has a master at this address, so its applications would come here too.
-    if _those(view.other_sites,
-              lambda state: not state.is_sole and set(state.masters) == set(own.masters)):
+    if _rivals(view):
         return True
     cannot_run = view.has_waited and not (own.is_sole or view.absent)
     return cannot_run and bool(view.other_sites)
+
+
+def _rivals(view: View) -> list[Member]:
+    """Such a site has a master at this address, so its applications would come here too."""
+    masters = set(view.own.state.masters)
+    return _those(view.other_sites,
+                  lambda state: not state.is_sole and set(state.masters) == masters)
+
+
+def _why_contested(view: View) -> str:
+    own = view.own.state
+    if own.is_sole and own.place in NOT_READ and (rivals := _rivals(view)):
+        return CONTESTED % hosts(rivals)
+    return ''
 
 
 # -- the status -----------------------------------------------------------------------------------

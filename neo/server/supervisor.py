@@ -177,7 +177,10 @@ class Supervisor:
         for program in *self._nodes, *self._jobs:
             program.tick(self._now)
         self._read_reports()
-        self._admission.tick(self._now)
+        if self._group.standing.is_left_over:
+            self._admission.stand_still(self._now)
+        else:
+            self._admission.tick(self._now)
 
     def _read_reports(self) -> None:
         try:

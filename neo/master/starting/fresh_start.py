@@ -63,14 +63,14 @@ class FreshStart:
 
     def _obstacle(self) -> str:
         members = self._members
-        # A few empty storages may be spares, which were only faster than those with the data.
-        readers = self._tables.readers()
-        needed = max(len(readers), self._creation.storages_needed)
+        if unseen := self._unseen():
+            return ('no connected storage has any data. Start %s. If all data is lost, start empty'
+                    ' storages at the same addresses, and repeat the command'
+                    % ', '.join(map(members.describe, unseen)))
+        needed = self._creation.storages_needed
         if len(members.storages) < needed:
-            return ('no connected storage has any data. Start %s. If all data is lost, start %s'
-                    ' instead, and repeat the command' % (
-                        ', '.join(map(members.describe, readers)) or 'the storages',
-                        count(needed, 'empty storage')))
+            return ('no connected storage has any data. Start the storages. If all data is lost,'
+                    ' start %s instead, and repeat the command' % count(needed, 'empty storage'))
         if absent := members.fellows.missing():
             return ('all storages are empty, and a new cluster needs all masters. Start %s; if its'
                     ' machine is lost, without its state file' % absent)
@@ -80,6 +80,15 @@ class FreshStart:
             return ('all storages are empty, and a new cluster needs this release on all masters.'
                     ' Upgrade ' + ', '.join(older))
         return ''
+
+    def _unseen(self) -> list[str]:
+        """Return the storages with data whose place no empty one has taken.  Empty storages
+        elsewhere may be spares, which were only faster."""
+        members = self._members
+        taken = {tuple(peer.data.address) for peer in members.storages.values()}
+        replaced = {id for id, known in members.known.items()
+                    if known.address and tuple(known.address) in taken}
+        return [id for id in self._tables.readers() if id not in replaced]
 
     def _outcome(self) -> str:
         copies = self._creation.replicas + 1

@@ -109,6 +109,42 @@ def test_a_growing_server_first_asks_the_others_but_not_forever(volume: Volume) 
     assert not admission.refusal()
 
 
+def test_a_growing_server_beside_another_site_waits_for_its_backup(volume: Volume,
+                                                                   backup: Path) -> None:
+    run_alone(volume)
+    admission = start(volume, backup)
+    assert not admission.needs_decision
+    admission.follow_group(OF_GROUP)
+    admission.tick(2 * FIRST_LOOK)
+    assert admission.refusal() == REFUSED + OF_GROUP
+    assert admission.needs_decision and not admission.is_undecided
+    admission.admit()
+    admission.follow_group(OF_GROUP)
+    assert not admission.refusal() and not admission.needs_decision
+
+
+def test_a_usual_restart_shows_that_the_backup_is_its_own(volume: Volume, backup: Path) -> None:
+    run_alone(volume)
+    admission = start(volume, backup)
+    admission.report({'is_up_to_date': True})
+    assert admission.place is PlaceState.OWN
+
+
+@pytest.mark.parametrize('has_backup', [True, False])
+def test_a_member_that_was_stopped_looks_at_its_backup_again(volume: Volume, backup: Path,
+                                                             has_backup: bool) -> None:
+    save_cluster(volume)
+    admission = start(volume, backup if has_backup else None)
+    admission.report({'has_site': has_backup, 'problem': 'the store is down'})
+    admission.tick(1)
+    admission.stand_still(2 * FIRST_LOOK)
+    assert admission.place is (PlaceState.UNKNOWN if has_backup else PlaceState.NONE)
+    assert admission.is_undecided == has_backup
+    admission.tick(3 * FIRST_LOOK - 1)
+    admission.report({'verdict': 'OUTDATED'})
+    assert ('outdated, or a copy' in admission.refusal()) == has_backup
+
+
 def test_a_growing_server_that_is_not_listed_has_nobody_to_ask(volume: Volume) -> None:
     run_alone(volume)
     assert not start(volume, None, OTHERS).refusal()

@@ -429,6 +429,30 @@ def test_an_old_member_that_returns_harms_nothing(new_server: NewServer, backup:
 
 
 @release
+def test_two_old_members_that_return_in_turn_stay_closed(new_server: NewServer,
+                                                         backup: Path) -> None:
+    trio = site(new_server, backup)
+    first, second, third = trio.servers
+    stop_without_the_first(trio)
+    for server in second, third:
+        shutil.copytree(server.directory, server.directory.with_name(server.host))
+    make_silent(backup)
+    trio.lose(*trio.servers)
+    first.ctl('restore', '--in-place', '-y')
+    trio.edit('restored')
+    trio.wait_backup()
+
+    for server in second, third:
+        server.kill()
+        shutil.rmtree(server.directory)
+        server.directory.with_name(server.host).rename(server.directory)
+        server.start()
+        second.wait_log('stay stopped')
+    for server in second, third:
+        server.wait_log('outdated, or a copy')
+
+
+@release
 @pytest.mark.parametrize('has_backup', [True, False])
 def test_the_lone_volume_from_before_a_restore_harms_nothing(new_server: NewServer, backup: Path,
                                                              has_backup: bool) -> None:

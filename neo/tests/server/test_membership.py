@@ -176,8 +176,12 @@ def test_it_stays_stopped_while_the_others_restart() -> None:
 @pytest.mark.parametrize('place', PlaceState)
 def test_a_lone_volume_runs_beside_a_site_only_if_it_may_own_the_backup(place: PlaceState) -> None:
     lone = old('a', cluster_id=THIRD, is_sole=True, place=place)
-    may_own = place in (PlaceState.UNKNOWN, PlaceState.OWN)
-    assert stands(lone, old('b'), old('c')).is_left_over != may_own
+    is_unread = place in (PlaceState.UNKNOWN, PlaceState.UNREADABLE)
+    found = stands(lone, old('b'), old('c'))
+    assert found.is_left_over != (is_unread or place is PlaceState.OWN)
+    assert ('another site is running on b and c' in found.refusal) == is_unread
+    assert not stands(lone, member('b'), member('c')).refusal
+    assert not stands(old('a', place=place), old('b'), old('c', cluster_id=THIRD)).refusal
 
 
 def test_no_stranger_stops_a_cluster_that_may_be_the_site() -> None:

@@ -108,7 +108,7 @@ def test_consent_to_an_ordinary_forced_start_is_not_enough() -> None:
 
 
 @pytest.mark.parametrize('absent, refusal', [
-    ('S3', 'start 3 empty storages'), ('M3', 'a new cluster needs all masters')])
+    ('S3', 'Start S3 ('), ('M3', 'a new cluster needs all masters')])
 def test_every_node_is_needed(absent: str, refusal: str) -> None:
     sim = trio()
     lose_the_storages(sim)
@@ -123,7 +123,20 @@ def test_a_spare_does_not_replace_a_cluster_that_has_outgrown_its_autostart() ->
     sim.kill('C1', 'C2', 'M1', 'S2', 'S3')
     sim.restart('M1')
     empty(sim, 'S1')
-    assert 'start 3 empty storages' in Simulated(sim).refused('start', '--force', '-y')
+    assert 'at the same addresses' in Simulated(sim).refused('start', '--force', '-y')
+
+
+def test_spares_do_not_replace_storages_that_are_only_down() -> None:
+    sim = committed(0, storages=2, partitions=6, stateful=MASTERS[:1])
+    site_id = cluster_id(sim)
+    sim.kill('C1', 'C2', 'S1', 'S2')
+    for name in 'S3', 'S4':
+        sim._add(name, sim._storage, Disk(Random(name)))
+        sim.restart(name)
+    sim.run_for(10)
+    assert 'at the same addresses' in Simulated(sim).refused('start', '--force', '-y')
+    sim.restart('S1', 'S2')
+    assert sim.run_for(30, sim.running) and cluster_id(sim) == site_id
 
 
 def test_a_master_of_an_earlier_release_cannot_forget() -> None:
