@@ -29,7 +29,8 @@ def with_ports(source: str, destination: str) -> tuple[str, str]:
     but beside a cluster, a new file may have any name."""
     if is_cluster(source) or is_cluster(destination):
         return source, destination
-    if _names_masters(source):
+    is_destination_named = destination == os.environ.get('NEO_MASTERS')
+    if _names_masters(source) and not is_destination_named:
         return with_master_port(source), destination
     if _names_masters(destination):
         return source, with_master_port(destination)

@@ -13,12 +13,15 @@ from .places import numbered_after
 
 def later_backup(location: str, backups: Backups, notify: Callable[[str], None]) -> str:
     """Describe the site's backup with the highest number above this one, or return ''."""
-    for other in numbered_after(location, backups.access):
+    others, are_listed = numbered_after(location, backups.access)
+    for other in others:
         try:
             last = _last_tid(other, backups.access)
         except FileNotFoundError:
             continue
         except UNREADABLE as error:
+            if are_listed:
+                return '%s has a later number, and cannot be read (%s)' % (other, reason(error))
             notify('cannot see whether %s has a later backup: %s' % (other, reason(error)))
             continue
         if last and _may_succeed(other, last, backups.directory(location), backups.access):

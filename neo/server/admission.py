@@ -4,6 +4,7 @@ from math import inf
 
 from ..local.control import Message, is_container
 from ..protocol.types import PlaceState
+from .membership import NOT_READ
 from .right_to_write import Verdict
 from .settings import Settings
 from .volume import Volume
@@ -69,9 +70,10 @@ class Admission:
         self._looks_until = -inf
         # From then on it refuses nobody: a mistaken restore elsewhere must not stop production.
         self._has_admitted = False
+        self._is_accepted = False       # by a person
         self._has_peers = bool(settings.peers)
         self._is_free = self._is_own = False            # the place, as the job has reported it
-        self._refusal_of_group = self.directory = ''
+        self._refusal_of_group = self._contest = self.directory = ''
         # A server that runs alone may be the earlier volume of a site that was restored on three.
         self._asks_until = now + FIRST_LOOK if self._has_peers and volume.is_growing else -inf
         if self._has_peers and not (volume.has_database and volume.cluster().id):
@@ -87,7 +89,7 @@ class Admission:
 
     def tick(self, now: float) -> None:
         self._now = now
-        if self.may_back_up and not self._has_admitted:
+        if self.may_back_up and not (self._has_admitted or self._is_contested):
             self._has_admitted = True
             if self._backup and self._verdict in (None, Verdict.EMPTIED):
                 self._volume.note_unchecked()
@@ -116,12 +118,12 @@ class Admission:
         if self._verdict or self._problem:
             self._looks_until = -inf
 
-    def follow_group(self, refusal: str) -> None:
-        """Take note that the other members were asked.  Their answer can prolong the wait at the
-        start, but never closes a site that has opened."""
+    def follow_group(self, refusal: str, contest: str = '') -> None:
+        """Take note that the other members were asked.  A `contest` lasts until the backup has
+        been read, because the other site may only be restarting when it goes."""
         self._refusal_of_group = refusal
-        is_contested = refusal and self._is_asking and not self.awaits_restore
-        self._asks_until = inf if is_contested else -inf
+        self._asks_until = -inf
+        self._contest = contest or self._contest
 
     def stand_still(self, now: float) -> None:
         """The nodes and the job are stopped.  Once they run, all begins as after a start."""
@@ -140,8 +142,8 @@ class Admission:
         """A person has restored or accepted the data.  The next job looks at the backup again."""
         self._volume.end_wait()
         self.awaits_restore = False
-        self._has_admitted = True
-        self._looks_until = self._asks_until = -inf
+        self._has_admitted = self._is_accepted = True
+        self._looks_until = -inf
         self._forget_the_look()
 
     def join(self) -> bool:
@@ -159,6 +161,7 @@ class Admission:
         """The files of the nodes were set aside."""
         self.awaits_restore = True
         self._has_admitted = False
+        self._contest = ''
         self._looks_until = -inf
         self._verdict = Verdict.FOREIGN
         self._is_free = self._is_own = False
@@ -186,6 +189,10 @@ class Admission:
         return self._now < self._asks_until
 
     @property
+    def _is_contested(self) -> bool:
+        return bool(self._contest) and self.place in NOT_READ and not self._is_accepted
+
+    @property
     def _is_held(self) -> bool:
         return self._verdict in (Verdict.WATCH, Verdict.OUTDATED) and not self._has_admitted
 
@@ -204,7 +211,7 @@ class Admission:
 
     @property
     def needs_decision(self) -> bool:
-        if self._is_asking and self._refusal_of_group:
+        if self._is_contested:
             return True
         return self.awaits_restore or self._verdict in (*WITHOUT_RIGHT, Verdict.EMPTIED)
 
@@ -214,14 +221,16 @@ class Admission:
         has_report = self._verdict or self._problem or self._backup is None
         if self._has_peers:
             has_report = self._refusal_of_group
-        return self._is_looking or (self._is_asking or self.awaits_restore) and not has_report
+        return self._is_looking or self._is_asking or self.awaits_restore and not has_report
 
     def refusal(self) -> str:
         """Return why applications cannot connect, or ''."""
         if self.awaits_restore and (why := self._volume.why_emptied(bool(self._backup))):
             return REFUSED + why + ON_ALL_SERVERS * self._has_peers
         if self._is_asking:
-            return REFUSED + self._refusal_of_group if self._refusal_of_group else ASKING
+            return ASKING
+        if self._is_contested:
+            return REFUSED + self._contest
         if self.awaits_restore and self._has_peers:
             return self._refusal_as_member()
         if self._backup is None:

@@ -75,7 +75,7 @@ class Group:
             return
         self.standing = Standing(*message['standing'])
         self.growth = message['growth']
-        self._admission.follow_group(self.standing.refusal)
+        self._admission.follow_group(self.standing.refusal, self.standing.contest)
         if message['has_grown'] and self._volume.is_growing:
             self._volume.write_conf(self._settings.conf())
             self._volume.end_growth()

@@ -113,7 +113,8 @@ class View:
 
 class Standing(NamedTuple):
     has_site: bool = False              # the new volume need not wait for a restore any longer
-    refusal: str = ''                   # why applications have to wait, if that is known
+    refusal: str = ''                   # why it has to; '' while that is not known yet
+    contest: str = ''                   # why applications wait for its backup to be read
     gives_way: bool = False             # its unused cluster is to be set aside, to join the site
     is_left_over: bool = False          # its master and storage are to stay stopped
     has_copies: bool = False            # its storage has, although its master was never added
@@ -137,7 +138,7 @@ def standing(view: View, set_aside_command: str) -> Standing:
         return Standing(is_left_over=True, why_down=text, problems=(text,))
     if not view.own.state.awaits_restore:
         is_replaceable = view.own_cluster is not None and not view.own.state.is_sole
-        return Standing(refusal=_why_contested(view), is_replaceable=is_replaceable,
+        return Standing(contest=_why_contested(view), is_replaceable=is_replaceable,
                         why_down=_why_down(view), problems=_problems(view))
     if _has_site(view):
         return Standing(has_site=True)

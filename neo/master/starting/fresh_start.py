@@ -9,7 +9,8 @@ from ...cluster.formatting import count
 from ...cluster.nodes.node import Node
 from ...cluster.table.partition_table import PartitionTable
 from ...protocol.packets import ForgetCluster
-from ..members import Members
+from ...protocol.types import Member
+from ..members import Joined, Members
 from ..tables import Tables
 from .creation import Creation
 from .start_requests import StartRequests
@@ -18,6 +19,13 @@ OUTCOME = ('all storages are empty, so the masters forget the lost cluster, and 
            ' one on %s, with %s of the data. It refuses all storages of the lost cluster, and'
            ' leaves their databases untouched. Keep the applications stopped until you have'
            ' restored a backup')
+
+
+def _takes_place(storage: Joined, known: Member) -> bool:
+    """A new pod has another address, but the same name and topology label."""
+    if known.topology and (storage.name, storage.topology) == (known.name, known.topology):
+        return True
+    return known.address is not None and tuple(storage.address) == tuple(known.address)
 
 
 class FreshStart:
@@ -65,7 +73,8 @@ class FreshStart:
         members = self._members
         if unseen := self._unseen():
             return ('no connected storage has any data. Start %s. If all data is lost, start empty'
-                    ' storages at the same addresses, and repeat the command'
+                    ' storages at the same addresses, and repeat the command, or else restart all'
+                    ' masters together without their state files'
                     % ', '.join(map(members.describe, unseen)))
         needed = self._creation.storages_needed
         if len(members.storages) < needed:
@@ -85,9 +94,9 @@ class FreshStart:
         """Return the storages with data whose place no empty one has taken.  Empty storages
         elsewhere may be spares, which were only faster."""
         members = self._members
-        taken = {tuple(peer.data.address) for peer in members.storages.values()}
+        empty = [peer.data for peer in members.storages.values()]
         replaced = {id for id, known in members.known.items()
-                    if known.address and tuple(known.address) in taken}
+                    if any(_takes_place(storage, known) for storage in empty)}
         return [id for id in self._tables.readers() if id not in replaced]
 
     def _outcome(self) -> str:

@@ -44,17 +44,17 @@ def numbered_before(location: str, access: Access) -> list[str]:
     return [os.path.join(parent, other) for other in numbers if int(other) < int(name)]
 
 
-def numbered_after(location: str, access: Access) -> list[str]:
-    """Return the places with higher numbers beside this one, highest first.  If they cannot be
-    listed, return the next number, which need not exist."""
+def numbered_after(location: str, access: Access) -> tuple[list[str], bool]:
+    """Return the places with higher numbers beside this one, highest first, and whether they could
+    be listed.  If not, return the next number, which need not exist."""
     location = location.rstrip('/') if is_in_bucket(location) else os.path.abspath(location)
     parent, name = os.path.split(location)
     if not name.isdecimal():
-        return []
+        return [], True
     numbers = _numbers_in(parent, access)
     if numbers is None:
-        numbers = [str(int(name) + 1).zfill(len(name))]
-    return [os.path.join(parent, other) for other in numbers if int(other) > int(name)]
+        return [os.path.join(parent, str(int(name) + 1).zfill(len(name)))], False
+    return [os.path.join(parent, other) for other in numbers if int(other) > int(name)], True
 
 
 def _numbers_in(parent: str, access: Access) -> list[str] | None:

@@ -118,5 +118,7 @@ def test_credentials_that_cannot_list_the_parent(site: Installation,
     restore = export('s3://backups/main/1', site.directory, '--endpoint', store.endpoint)
     allow_listing('main/1/*', 'main/2/*')
     assert LATER in fails(*restore)
+    allow_listing('main/', 'main/1/*')
+    assert 'cannot be read' in fails(*restore)
     allow_listing('main/1/*')
     assert 'cannot see whether s3://backups/main/2' in succeeds(*restore)

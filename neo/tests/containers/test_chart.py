@@ -172,3 +172,7 @@ def test_zope_conf_for_plones_chart(tmp_path: Path, monkeypatch: pytest.MonkeyPa
     arguments = environment.options({}, database.config.storage.config.defaults)
     assert arguments['master_nodes'] == render()['ConfigMap']['data']['NEO_MASTERS']
     assert '>%s ' % arguments['secret_file'] in json.loads(values['command'])[-1]
+
+
+def test_an_empty_list_of_variables() -> None:
+    assert render(env=None).keys() == render().keys()

@@ -65,6 +65,7 @@ def test_neomigrate(monkeypatch: pytest.MonkeyPatch) -> None:
     assert sides('Data.fs', 'neo') == ('Data.fs', 'neo')
     monkeypatch.setenv('NEO_MASTERS', 'neo')
     assert sides('Data.fs', 'neo') == ('Data.fs', 'neo:10000')
+    assert sides('Mistyped Data.fs', 'neo') == ('Mistyped Data.fs', 'neo:10000')
 
 
 def test_applications() -> None:

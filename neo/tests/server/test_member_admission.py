@@ -109,18 +109,26 @@ def test_a_growing_server_first_asks_the_others_but_not_forever(volume: Volume) 
     assert not admission.refusal()
 
 
-def test_a_growing_server_beside_another_site_waits_for_its_backup(volume: Volume,
-                                                                   backup: Path) -> None:
+@pytest.mark.parametrize('report, refusal', [
+    (None, ''), ({'verdict': 'WAIT', 'has_site': True}, ''),
+    ({'verdict': 'OUTDATED'}, 'outdated, or a copy')])
+def test_a_server_beside_another_site_waits_for_its_backup_or_a_person(
+        volume: Volume, backup: Path, report: Message | None, refusal: str) -> None:
     run_alone(volume)
     admission = start(volume, backup)
+    admission.follow_group('')
     assert not admission.needs_decision
-    admission.follow_group(OF_GROUP)
+    admission.follow_group('', OF_GROUP)
+    admission.follow_group('')
     admission.tick(2 * FIRST_LOOK)
     assert admission.refusal() == REFUSED + OF_GROUP
     assert admission.needs_decision and not admission.is_undecided
-    admission.admit()
-    admission.follow_group(OF_GROUP)
-    assert not admission.refusal() and not admission.needs_decision
+    if report:
+        admission.report(report)
+    else:
+        admission.admit()
+    admission.follow_group('', OF_GROUP)
+    assert refusal in admission.refusal() if refusal else not admission.refusal()
 
 
 def test_a_usual_restart_shows_that_the_backup_is_its_own(volume: Volume, backup: Path) -> None:

@@ -179,9 +179,9 @@ def test_a_lone_volume_runs_beside_a_site_only_if_it_may_own_the_backup(place: P
     is_unread = place in (PlaceState.UNKNOWN, PlaceState.UNREADABLE)
     found = stands(lone, old('b'), old('c'))
     assert found.is_left_over != (is_unread or place is PlaceState.OWN)
-    assert ('another site is running on b and c' in found.refusal) == is_unread
-    assert not stands(lone, member('b'), member('c')).refusal
-    assert not stands(old('a', place=place), old('b'), old('c', cluster_id=THIRD)).refusal
+    assert ('another site is running on b and c' in found.contest) == is_unread
+    assert not stands(lone, member('b'), member('c')).contest
+    assert not stands(old('a', place=place), old('b'), old('c', cluster_id=THIRD)).contest
 
 
 def test_no_stranger_stops_a_cluster_that_may_be_the_site() -> None:

@@ -139,6 +139,30 @@ def test_spares_do_not_replace_storages_that_are_only_down() -> None:
     assert sim.run_for(30, sim.running) and cluster_id(sim) == site_id
 
 
+@pytest.mark.parametrize('has_labels', [True, False])
+def test_new_pods_have_other_addresses(has_labels: bool) -> None:
+    sim = trio()
+    for name in STORAGES if has_labels else ():
+        sim.world.machines[name].topology = name
+        sim.kill(name)
+        sim.restart(name)
+        sim.run_for(20)
+    lost_id = cluster_id(sim)
+    sim.kill(*STORAGES)
+    listeners = sim.world.network.listeners
+    for name in STORAGES:
+        machine = listeners.pop(sim.world.machines[name].address)
+        machine.address = 'new-' + name.lower(), 10000
+        listeners[machine.address] = machine
+    lose_the_storages(sim)
+    if has_labels:
+        Simulated(sim)('start', '--force', '-y')
+    else:
+        assert 'without their state files' in Simulated(sim).refused('start', '--force', '-y')
+        empty(sim, *MASTERS)
+    assert sim.run_for(30, sim.running) and cluster_id(sim) != lost_id
+
+
 def test_a_master_of_an_earlier_release_cannot_forget() -> None:
     sim = trio()
     sim.world.machines['M3'].versions = OLDEST, NEO_2_8

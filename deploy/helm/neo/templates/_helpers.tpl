@@ -26,7 +26,7 @@ applications need no change when the site grows. A request must outlast the rest
 whose old address then stays in DNS caches for up to 30 s.
 */}}
 {{- define "neo.applicationVariables" -}}
-NEO_CLUSTER: {{ get .Values.env "NEO_CLUSTER" | default "main" | quote }}
+NEO_CLUSTER: {{ get (.Values.env | default dict) "NEO_CLUSTER" | default "main" | quote }}
 NEO_MASTERS: {{ include "neo.masters" (dict "name" (include "neo.name" .) "count" 3) }}
 NEO_SECRET_FILE: /run/secrets/neo/secret
 NEO_WAIT_TIMEOUT: 60s

@@ -32,7 +32,7 @@ spec:
           command: [neoserver]
           # These are not in a ConfigMap, so that a change replaces the pods.
           env:
-            {{- range $key, $value := mergeOverwrite $variables .Values.env }}
+            {{- range $key, $value := mergeOverwrite $variables (.Values.env | default dict) }}
             - {name: {{ $key | quote }}, value: {{ $value | quote }}}
             {{- end }}
           {{- with .Values.envFrom }}
