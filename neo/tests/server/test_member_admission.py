@@ -131,6 +131,14 @@ def test_a_server_beside_another_site_waits_for_its_backup_or_a_person(
     assert refusal in admission.refusal() if refusal else not admission.refusal()
 
 
+def test_a_decision_ends_the_verdict(volume: Volume, backup: Path) -> None:
+    save_cluster(volume)
+    admission = start(volume, backup)
+    admission.report({'verdict': 'OUTDATED'})
+    admission.admit()
+    assert not admission.problem() and not admission.needs_decision
+
+
 def test_a_usual_restart_shows_that_the_backup_is_its_own(volume: Volume, backup: Path) -> None:
     run_alone(volume)
     admission = start(volume, backup)
