@@ -38,6 +38,9 @@ def _last_tid(location: str, access: Access) -> int:
 
 def _may_succeed(location: str, last: int, own: Directory, access: Access) -> bool:
     """A backup that is damaged, or has another key, may well be the one that is needed."""
+    own_last = max([name.last for name in own.intact], default=0)
+    if last < own_last:                 # as after a drill, while production went on in this one
+        return False
     try:
         with access.opened(location) as other:
             other.inspect()
@@ -46,7 +49,7 @@ def _may_succeed(location: str, last: int, own: Directory, access: Access) -> bo
             if not other.damaged and not any(it.complete or it.problem for it in other.branches):
                 return False            # its first backup has not finished
             if other.any_file.cluster_id == own.any_file.cluster_id:
-                return last > max(name.last for name in own.intact)     # or it is an older copy
+                return last > own_last  # or it is a copy
             is_restored_from_own = own.any_file.cluster_id in sources_of(other)
             return is_restored_from_own or other.any_file.cluster == own.any_file.cluster
     except UNREADABLE:

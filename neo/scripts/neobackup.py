@@ -86,8 +86,9 @@ class Command(BackupProgram):
             return chosen.point
         if later and copier.request.means_latest(chosen):
             raise BackupError(
-                'nothing was restored, because %s may lack the latest transactions: restore the'
-                ' backup with the highest number. To restore this one anyway, up to %s, run %s' % (
+                'nothing was restored, because %s may lack the latest transactions. If the later'
+                ' backup belongs to the same site, restore that. To restore this one anyway, up to'
+                ' %s, run %s' % (
                     location, tid_text(chosen.tid),
                     RestoreCommands(options).restoring(location, chosen.branch.number)))
         if Path(chosen.backup.location) != Path(location if options.bucket else options.directory):

@@ -95,6 +95,9 @@ def test_a_successor_with_another_name_or_key_counts(site: Installation) -> None
         key = site.directory / 'backup.key'
         succeeds(site.directory / '3', *address(other), '--encryption-key', key)
         assert '/3 ' + LATER in fails(*export(first, site.directory))
+    site.commit(b'those were drills')
+    succeeds(first, '-f', site.conf)
+    assert LATER not in succeeds(*export(first, site.directory))
 
 
 def test_credentials_that_cannot_list_the_parent(site: Installation,
