@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from ...protocol.packets import ForgetCluster
+from ...protocol.packets import ForgetCluster, TableInForce
 from ...protocol.versions import NEO_2_8, OLDEST
 from ...simulation.disk import Disk
 from ...simulation.simulation import Simulation
@@ -201,3 +201,87 @@ def test_a_crash_in_between(victim: str, delay: float) -> None:
         neoctl('start', '--force', '-y')
     sim.run_for(10)
     check_new_cluster(sim, lost_id)
+
+
+def test_a_single_copy_is_announced() -> None:
+    sim = committed(0, storages=3, replicas=0, stateful=MASTERS[:1])
+    lose_the_storages(sim)
+    assert 'with 1 copy of' in Simulated(sim)('start', '--force', '-n')
+
+
+def test_masters_that_never_had_a_cluster_have_nothing_to_force() -> None:
+    sim = trio()
+    sim.kill('C1', 'C2', *STORAGES)
+    empty(sim, *MASTERS)
+    assert 'there is no cluster yet' in Simulated(sim).refused('start', '--force', '-y')
+
+
+def check_start_without_the_table(sim: Any, lost_id: bytes) -> None:
+    """The storages are down, and the master that is asked lacks the table."""
+    neoctl = Simulated(sim)
+    assert 'start 3 empty storages instead' in neoctl.refused('start', '--force', '-y')
+    empty(sim, *STORAGES)
+    neoctl('start', '--force', '-y')
+    assert sim.run_for(30, sim.running) and cluster_id(sim) != lost_id
+
+
+def test_only_the_id_of_the_cluster_is_remembered() -> None:
+    sim = committed(0, storages=3, masters=3)
+    lost_id = cluster_id(sim)
+    sim.kill('C1', 'C2', 'A1', 'S2', 'S3', *MASTERS)
+    sim.restart('M3')                   # it meets S1, but passes on only the id
+    sim.run_for(10)
+    sim.kill('S1')
+    sim.restart('M1', 'M2')
+    sim.run_for(10)
+    sim.restart('A1')                   # it asks a master that lacks the table
+    sim.run_for(10)
+    check_start_without_the_table(sim, lost_id)
+
+
+def with_second_master() -> Any:
+    sim = committed(0, storages=3, stateful=MASTERS)
+    sim.restart(sim.add_master(sim.masters))
+    sim.run_for(5)
+    Simulated(sim)('add', 'master', 'm2')
+    return sim
+
+
+def test_only_the_list_of_masters_is_remembered() -> None:
+    sim = with_second_master()
+    lost_id = cluster_id(sim)
+    sim.kill('C1', 'C2', 'S2', 'S3', 'M2')
+    empty(sim, 'M1')                    # it learns the list from S1
+    sim.kill('S1')
+    for name in 'M2', 'M1':             # each hears the list from the other, without the table
+        empty(sim, name)
+    check_start_without_the_table(sim, lost_id)
+
+
+def test_a_dropped_master_has_no_address_to_compare() -> None:
+    sim = with_second_master()
+    neoctl = Simulated(sim)
+    neoctl('drop', 'M2')
+    sim.kill('M2')
+    lose_the_storages(sim)
+    assert 'new, EMPTY one' in neoctl('start', '--force', '-n')
+
+
+def test_a_storage_that_missed_the_end_of_the_creation_belongs_to_the_cluster() -> None:
+    sim = committed(0, storages=3, replicas=2, stateful=MASTERS[:1])
+    lose_the_storages(sim)
+    world = sim.world
+
+    def crash(process: Any, packet: Any) -> None:
+        if type(packet) is TableInForce:
+            world.on_send = None
+            world.scheduler.after(0, sim.kill, *STORAGES)
+    world.on_send = crash
+    neoctl = Simulated(sim)
+    neoctl.run('start', '--force', '-y')
+    sim.run_for(5)
+    sim.restart('S1')
+    sim.run_for(10)
+    assert 'no connected storage has partitions' in neoctl.refused('start', '--force', '-y')
+    sim.restart('S2', 'S3')
+    assert sim.run_for(30, sim.running)
