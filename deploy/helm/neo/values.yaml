@@ -24,6 +24,7 @@ volume:
   storageClass: ""
 
 # Further settings, such as NEO_KEEP_HISTORY: 7d. They take precedence over those of the chart.
+# Put numbers in quotes.
 env: {}
 # Further Secrets or ConfigMaps with variables, as in a container's `envFrom`.
 envFrom: []
