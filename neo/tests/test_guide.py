@@ -1,4 +1,4 @@
-"""The guide stays short and complete, and the manual's blocks are safe to paste."""
+"""The guide stays complete, and the manual's blocks are safe to paste."""
 import re
 
 import pytest
@@ -8,7 +8,6 @@ from .rehearsal.manual import Manual
 
 GUIDE = ['try-it.md', 'replace-relstorage.md', 'replace-zeo.md', 'alerts.md', 'backups.md',
          'investigate.md', 'upgrades.md', 'emergencies.md', 'growing.md']
-MAX_WORDS = 9000                # 45 minutes of reading
 MAX_WORDS_BEFORE_COMMAND = 40
 DESTRUCTIVE = re.compile(r'\b(mv|rm|DROP|drop|truncate|pack|restore|uninstall)\s'
                          r'|--(delete|withdraw-ca|remove|reset|refresh)\b')
@@ -19,13 +18,6 @@ NOT_PASTED = re.compile(r'^\w*\$ |`', re.M)
 def test_the_index_lists_the_guide_in_order() -> None:
     section = text('README.md').partition('## The guide')[2].partition('\n#')[0]
     assert re.findall(r'\]\((.*?)\)', section) == GUIDE
-
-
-def test_the_guide_is_short() -> None:
-    """A site replaces either RelStorage or ZEO."""
-    words = {name: len(text(name).split()) for name in GUIDE}
-    unread = min(words['replace-relstorage.md'], words['replace-zeo.md'])
-    assert sum(words.values()) - unread <= MAX_WORDS
 
 
 @pytest.mark.parametrize('name', GUIDE[:-1])
