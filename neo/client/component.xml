@@ -159,7 +159,7 @@
 
   <sectiontype name="NEOStorageFromEnvironment" implements="ZODB.storage"
                datatype=".environment.NEOStorageFromEnvironment">
-    <!-- Any key of NEOStorage: its value if the variable is not set. -->
+    <!-- Any key of NEOStorage, or allow-staging: its value if the variable is not set. -->
     <key name="+" attribute="defaults"/>
   </sectiontype>
 

@@ -14,8 +14,10 @@ from ZODB.config import BaseConfig
 from ..cluster.addresses import USUAL_CLUSTER, with_master_port
 from ..cluster.quotes_and_comments import plain, understood
 from ..cluster.table.incomplete import ACCEPT, incomplete_in
-from ..protocol.packets import DescribeSite
+from ..cluster.table.timelines import REFRESHED
+from ..protocol.packets import DescribeSite, NextOid
 from ..protocol.types import Incomplete
+from .config import boolean
 from .exception import NEOStorageError, RequestRefused
 from .Storage import Storage
 from .uri import section
@@ -30,6 +32,11 @@ DEFAULTS = {'name': USUAL_CLUSTER, 'server-sync': 'true'}
 RELSTORAGE_READ_ONLY = 'RELSTORAGE_READ_ONLY'
 FINISH_MOVE = ('Keep RELSTORAGE_DSN until the migration reports that the cluster has all'
                ' transactions')
+ALLOW_STAGING = 'allow-staging'         # the only key that `<NEOStorage>` does not have
+IS_STAGING = ('the application cannot start, because the cluster at %s is marked as a staging copy.'
+              ' If this application is for staging, set NEO_ALLOW_STAGING=yes. Production must not'
+              ' set that: it has reached the wrong server. Give its own server a name and a secret'
+              ' that staging does not have')
 
 logger = logging.getLogger('neo.client')
 
@@ -43,7 +50,7 @@ def options(environment: Mapping[str, str], keys: Mapping[str, str] = {}) -> dic
     """Return the arguments of Storage.  An empty variable counts as not set.  The section's own
     `keys` apply where no variable is set."""
     known = dict(section())
-    if unknown := sorted(keys.keys() - known.keys()):
+    if unknown := sorted(keys.keys() - known.keys() - {ALLOW_STAGING}):
         raise ConfigurationError('%r is not a key of <NEOStorageFromEnvironment>' % unknown[0])
     defaults = {**DEFAULTS, **keys}
     found = {}
@@ -90,12 +97,57 @@ def check_has_site(storage: Storage, environment: Mapping[str, str]) -> None:
                               % (RELSTORAGE_READ_ONLY, FINISH_MOVE))
 
 
+def allows_staging(environment: Mapping[str, str], keys: Mapping[str, str]) -> bool:
+    name = variable(ALLOW_STAGING)
+    text = environment.get(name, '').strip()
+    if not plain(text):
+        name = ALLOW_STAGING
+        text = keys.get(ALLOW_STAGING, 'no')
+    try:
+        return bool(boolean(text))
+    except ValueError:
+        raise ConfigurationError('%s: %r is not valid: use yes or no' % (name, text)) from None
+
+
+def check_not_staging(storage: Storage, masters: str) -> None:
+    """Refuse a staging copy, even for reading: its next refresh erases what was saved there, and
+    its pages are not production's.  Older masters answer this request too."""
+    unmarked = storage.internals.ask(NextOid()).unmarked
+    timeline = storage.internals.access.core.history
+    assert timeline is not None
+    if timeline.endswith(REFRESHED) and not unmarked:
+        raise NEOStorageError(IS_STAGING % masters)
+
+
+class CheckedOnUse(Storage):
+    """Without `wait`, the check is left until a database is opened, which waits in any case."""
+
+    unchecked_masters = ''
+
+    def registerDB(self, wrapper: Any) -> None:
+        if self.unchecked_masters:
+            try:
+                check_not_staging(self, self.unchecked_masters)
+            except BaseException:
+                self.close()
+                raise
+            self.unchecked_masters = ''
+        super().registerDB(wrapper)
+
+
 class NEOStorageFromEnvironment(BaseConfig):
 
     def open(self, database_name: str = 'unnamed', databases: object = None) -> Storage:
         arguments = options(os.environ, self.config.defaults)
+        refuses_staging = not allows_staging(os.environ, self.config.defaults)
+        if refuses_staging and not arguments.get('wait', True):
+            unchecked = CheckedOnUse(**arguments)
+            unchecked.unchecked_masters = arguments['master_nodes']
+            return unchecked
         storage = Storage(**arguments)
         try:
+            if refuses_staging:
+                check_not_staging(storage, arguments['master_nodes'])
             if arguments.get('wait', True) and not storage.isReadOnly():
                 check_has_site(storage, os.environ)
         except BaseException:

@@ -215,7 +215,7 @@ def environment(keys: Iterable[str], hostname: str) -> Layer:
 def misspelled(keys: Collection[str], anywhere: Collection[str]) -> list[str]:
     """Return hints about variables that have no effect, but seem to be meant for these keys."""
     hints = []
-    known = {*keys, *anywhere, 'hostname', 'alert'}
+    known = {*keys, *anywhere, 'hostname', 'alert', 'allow-staging'}
     for name, text in sorted(os.environ.items()):
         key = name[4:].lower().replace('_', '-')
         if not name.upper().startswith('NEO_') or not text or INJECTED.search(name) or (

@@ -83,7 +83,8 @@ def test_precedence_and_its_report(export: Export, capsys: Capture) -> None:
 def test_what_does_not_apply_is_ignored(export: Export) -> None:
     export('NEO_CLUSTER=c NEO_REPLICAS=many NEO_SMTP=: NEO_ADMIN=: NEO_KEEP=x NEO_ALERT=down'
            ' NEO_METRICS=h:1 NEO_PORT=tcp://10.0.0.1:1 NEO_SERVICE_HOST=h NEO_MASTER_PORT=tcp://h:1'
-           ' NEO_MASTERS_PORT=tcp://h:1 NEO_PORT_1_TCP_ADDR=h NEO_READ_ONLY=yes NEO_CACHE_SIZE=1MB')
+           ' NEO_MASTERS_PORT=tcp://h:1 NEO_PORT_1_TCP_ADDR=h NEO_READ_ONLY=yes NEO_CACHE_SIZE=1MB'
+           ' NEO_ALLOW_STAGING=yes')
     found = parsed(STORAGE)
     assert found.given == {'cluster'} and not found.settings.hints
 
