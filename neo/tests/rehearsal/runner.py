@@ -27,7 +27,8 @@ PARTS = {
     'short': 'story:short',
     'bare': 'bare:rehearse',
     'containers': 'containers:rehearse',
-    'stack': 'stack.story:rehearse',
+    'stack': 'stack.story:under_swarm',
+    'stack-compose': 'stack.story:under_compose',
     'swarm': 'swarm.story:rehearse',
     'kubernetes': 'kubernetes.story:rehearse',
     'manifests': 'kubernetes.manifests:rehearse',
@@ -102,7 +103,7 @@ def report(results: dict[str, Result]) -> None:
     substitutions = [line for result in results.values() for line in result.substitutions]
     print('==== substitutions', *dict.fromkeys(substitutions), '==== results', sep='\n')
     for part, result in results.items():
-        print('%-11s %s in %d s' % (part, 'FAILED' if result.error else 'passed', result.seconds))
+        print('%-13s %s in %d s' % (part, 'FAILED' if result.error else 'passed', result.seconds))
         if result.error:
             print(*str(result.error).splitlines()[-5:], sep='\n')
 

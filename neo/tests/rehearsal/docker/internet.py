@@ -27,6 +27,19 @@ dnsmasq --no-resolv --no-hosts --address=/#/
 docker-registry serve /etc/registry.yml >/var/log/registry.log 2>&1 &
 python3 -m http.server --directory /srv/www 80 >/var/log/www.log 2>&1 &
 ''' % REPOSITORY
+ALERTS = '/var/log/alerts'
+CHAT = '''
+import http.server
+
+class Chat(http.server.BaseHTTPRequestHandler):
+    def do_POST(self):
+        with open(%r, 'ab') as file:
+            file.write(self.rfile.read(int(self.headers['Content-Length'])) + b'\\n')
+        self.send_response(204)
+        self.end_headers()
+
+http.server.HTTPServer(('', 8025), Chat).serve_forever()
+''' % ALERTS
 PIP = '[global]\nno-index = true\nfind-links = http://{address}/wheels/\ntrusted-host = {address}\n'
 RELAY = 'socat TCP-LISTEN:{port},bind={address},fork,nodelay TCP:127.0.0.1:{port},nodelay &'
 
@@ -58,6 +71,17 @@ class Internet:
         """Return the files that make apt and pip install from here."""
         return {'etc/apt/sources.list': 'deb [trusted=yes] http://%s/debs ./\n' % self.address,
                 'etc/pip.conf': PIP.format(address=self.address)}
+
+    def start_chat(self) -> str:
+        """Return a URL that takes messages."""
+        self._machine.write(ALERTS, '')
+        self._machine.write('/srv/chat.py', CHAT)
+        self._machine.run('python3 /srv/chat.py >/var/log/chat.log 2>&1 &')
+        wait_until(lambda: self._machine.run('curl localhost:8025'))
+        return 'http://%s:8025/neo' % self.address
+
+    def chat(self) -> str:
+        return self._machine.path(ALERTS).read_text()
 
     @contextmanager
     def serving(self, endpoint: str) -> Iterator[str]:

@@ -34,8 +34,20 @@ class Stack:
         self.name = name
         self.file = file
 
+    @property
+    def path(self) -> str:
+        """Return the file's place in the project."""
+        return 'devops/stacks/%s.yml' % self.name
+
+    @property
+    def variables(self) -> str:
+        """Return those that the operator's shell has."""
+        return 'STACK_NAME=' + self.name
+
     def save(self) -> None:
-        (self.swarm.project / (self.name + '.yaml')).write_text(yaml.safe_dump(self.file))
+        path = self.swarm.project / self.path
+        path.parent.mkdir(parents=True, exist_ok=True)
+        path.write_text(yaml.safe_dump(self.file))
 
     def avoid_virtual_addresses(self) -> None:
         self.lab.substitute('services get `endpoint_mode: dnsrr`, since the kernel may lack IPVS')
@@ -48,9 +60,13 @@ class Stack:
         command = command.replace('git+REPOSITORY', 'git+' + internet.http_url)
         command = command.replace('REPOSITORY', internet.git_url)
         command = command.replace('REGISTRY', internet.registry)
-        command = command.replace('STACK', self.name)
+        command = re.sub('STACK(?!_NAME)', self.name, command)
+        command = re.sub(r'\bFILE\b', self.path, command)
         return re.sub(r'(?<= )(%s)(?= )' % '|'.join(SERVICES),
                       lambda found: self._local_container(SERVICES[found[0]]), command)
+
+    def _script(self, command: str) -> str:
+        return 'cd %s; export %s; %s' % (PROJECT, self.variables, self.fill_in(command))
 
     def _local_container(self, service: str) -> str:
         """The servers neo2 and neo3 count as `neo`."""
@@ -63,13 +79,12 @@ class Stack:
         """Run commands in the project's directory, with the placeholders filled in."""
         outputs = []
         for command in commands:
-            outputs.append(self.lab.type(self.swarm.manager.machine,
-                                         ['cd %s; %s' % (PROJECT, self.fill_in(command))]))
+            outputs.append(self.lab.type(self.swarm.manager.machine, [self._script(command)]))
         return ''.join(outputs)
 
     def ask(self, command: str) -> str:
         """Run a command without showing it."""
-        return self.swarm.manager.machine.run(self.fill_in(command))
+        return self.swarm.manager.machine.run(self._script(command))
 
     def refused(self, command: str) -> str:
         """Return the output of a command that must fail."""
@@ -77,7 +92,7 @@ class Stack:
 
     def converse(self, command: str, stop_applications: str = '') -> str:
         """Run a command on a terminal, and do what it asks for. Return the dialog."""
-        return terminal.converse(self.lab, self.swarm.manager.machine, self.fill_in(command),
+        return terminal.converse(self.lab, self.swarm.manager.machine, self._script(command),
                                  lambda: self.type(stop_applications))
 
     def scale(self, service: str, replicas: int) -> None:
@@ -89,9 +104,13 @@ class Stack:
     def wait_until_gone(self, service: str) -> None:
         wait_until(lambda: expect(not self.containers(service), 'a task still runs'))
 
+    def container_names(self, service: str) -> str:
+        """Return a regular expression for the beginning of these names."""
+        return '^%s_%s[.]' % (self.name, service)
+
     def _containers_on(self, node: Engine, service: str) -> list[str]:
-        return sorted(node.machine.run("docker ps --format {{.Names}} --filter 'name=^%s_%s[.]'"
-                                       % (self.name, service)).split())
+        return sorted(node.machine.run("docker ps --format {{.Names}} --filter 'name=%s'"
+                                       % self.container_names(service)).split())
 
     def containers(self, service: str) -> list[Container]:
         """Return those that run. `service` is a regular expression."""
@@ -131,9 +150,9 @@ class Stack:
             for node in self.swarm.nodes.values():
                 if node.is_on:
                     log += node.machine.run(
-                        "docker ps --all --quiet -f 'name=^%s_%s[.]' -f status=running"
-                        " -f status=exited | head -n 1 | xargs -r docker logs"
-                        % (self.name, service))
+                        "docker ps --all --quiet -f 'name=%s' -f status=running -f status=exited"
+                        " -f status=restarting | head -n 1 | xargs -r docker logs"
+                        % self.container_names(service))
             matches.extend(re.findall(pattern, log))
             expect(matches, 'the log of %s lacks `%s`:\n%s' % (service, pattern, log[-3000:]))
         matches: list[str] = []

@@ -18,7 +18,7 @@ def confine(site: Site, traffic: Traffic) -> None:
         chown = site.wait_for_log('neo', ADVICE % '/var/lib/neo')
         site.type(chown.replace('DIRECTORY', site.volume()))
         site.wait_until_converged()
-    chown = site.wait_for_log('neo', ADVICE % '/backup')
+    chown = site.wait_for_log('neo', ADVICE % BACKUP)
     # A backup that fails must not stop the site.
     traffic.check()
     wait_until(lambda: expect(site.status()['status'] != 'OK', 'monitoring overlooks the backup'))

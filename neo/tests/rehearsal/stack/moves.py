@@ -1,39 +1,30 @@
 """The site begins on RelStorage, moves to NEO, and returns."""
-import copy
 import shlex
 from typing import Any
 
 import yaml
 
-from ..docker.engine import PROJECT
-from ..docker.swarm import Swarm
 from ..lab import wait_until
-from ..manual import sides
 from ..mishaps import expect
-from ..plone import PORT
 from ..traffic import Traffic
-from . import project
-from .site import PAGE, Site
+from .site import IMAGE, PAGE, SERVER, Site
 
 MOVE, AFTER, RETURN = 'Move the site', 'After the move', 'Return to RelStorage'
 HISTORY = 'Keep or limit the history'
-BUILD = 'docker build --quiet -t site-backend backend'
 COMPLETE, TOO_EARLY = 'has all', 'Do not switch yet'
 
 
-def start_on_relstorage(swarm: Swarm) -> Site:
-    for name, text in project.FILES.items():
-        swarm.manager.machine.write('%s/%s' % (PROJECT, name), text)
-    site = Site(swarm, 'site', yaml.safe_load(project.STACK), PORT)
-    site.type('uv lock --directory backend', BUILD, 'mkdir -p /srv/site/data',
-              'docker network create --driver overlay nw-public')
+def start_on_relstorage(site: Site) -> None:
+    site.generate_project()
+    site.build()
+    site.backend['depends_on'] = ['db']
     # Two backends would both try to fill the empty database.
-    site.backend['deploy']['replicas'] = 1
+    rules = site.backend.pop('deploy', {})
+    site.backend['restart'] = 'on-failure'      # PostgreSQL may still be starting
     site.deploy()
     site.type('docker exec BACKEND ./docker-entrypoint.sh create-site 2>/dev/null')
-    site.backend['deploy']['replicas'] = 2
+    site.backend['deploy'] = rules
     site.deploy()
-    return site
 
 
 def move(site: Site, traffic: Traffic) -> None:
@@ -43,11 +34,12 @@ def move(site: Site, traffic: Traffic) -> None:
     environment = site.backend['environment']
     read_only = environment['RELSTORAGE_READ_ONLY']
     environment.update(yaml.safe_load(site.lab.manual.quoted(PAGE, MOVE, 'RELSTORAGE_READ_ONLY:')))
-    site.deploy()
-    copy_command, = site.lab.manual.block(PAGE, MOVE, 1)
+    with site.replacing_backends(traffic):
+        site.deploy()
+    copy_command, = site.lab.manual.block(PAGE, MOVE)
     expect(TOO_EARLY in site.type(copy_command + ' || true'), 'neomigrate overlooks the editor')
     traffic.check()
-    with traffic.read_only():
+    with site.read_only(traffic):
         environment['RELSTORAGE_READ_ONLY'] = read_only
         site.deploy()
         _switch_too_early(site)
@@ -57,7 +49,8 @@ def move(site: Site, traffic: Traffic) -> None:
     # From now on, only NEO can have answered.
     del site.file['services']['db']
     del site.backend['depends_on']
-    site.deploy()
+    with site.replacing_backends(traffic):
+        site.deploy()
     site.wait_until_gone('db')
     summary = site.type(site.lab.manual.quoted(PAGE, AFTER, 'docker exec'))
     expect('RUNNING' in summary, summary)
@@ -67,15 +60,13 @@ def move(site: Site, traffic: Traffic) -> None:
 
 
 def _prepare(site: Site) -> None:
-    manual = site.lab.manual
-    site.follow(MOVE)
-    site.type(manual.quoted(PAGE, MOVE, 'install -d'))
-    line = manual.listing(PAGE, MOVE, 'dockerfile').strip()
-    site.type('echo %s >> backend/Dockerfile' % shlex.quote(line), BUILD)
-    diff = manual.listing(PAGE, MOVE, 'diff').replace('NODE', site.machine.name)
-    _, after = sides(diff)
-    _merge(site.file, yaml.safe_load(after))
-    site.neo['networks'] = copy.copy(site.file['services']['db']['networks'])
+    site.follow(SERVER)
+    site.create_secret()
+    site.add_package()
+    line = site.lab.manual.listing(PAGE, IMAGE, 'dockerfile').strip()
+    site.type('echo %s >> backend/Dockerfile' % shlex.quote(line))
+    site.build()
+    _merge(site.file, site.versions()[1])
 
 
 def _merge(file: Any, additions: Any) -> None:
@@ -107,13 +98,13 @@ def _switch_too_early(site: Site) -> None:
 def return_to_relstorage(site: Site, traffic: Traffic) -> None:
     create, export = site.lab.manual.block(PAGE, RETURN)
     environment = site.backend['environment']
-    site.file['services']['db'] = yaml.safe_load(project.STACK)['services']['db']
+    site.file['services']['db'] = site.versions()[0]['services']['db']
     site.deploy()
     wait_until(lambda: site.type('docker exec DB pg_isready'))
     site.type(create)
     expect(TOO_EARLY in site.type(export + ' || true'), 'neomigrate overlooks the editor')
     traffic.check()
-    with traffic.read_only():
+    with site.read_only(traffic):
         environment.update(yaml.safe_load(site.lab.manual.quoted(PAGE, RETURN, 'NEO_READ_ONLY:')))
         site.deploy()
         expect(COMPLETE in site.type(export), 'the export is not complete')

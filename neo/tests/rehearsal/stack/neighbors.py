@@ -3,21 +3,26 @@ import copy
 import re
 import time
 
+import yaml
+
 from ..lab import wait_until
+from ..manual import sides
 from ..mishaps import expect
 from ..traffic import Ledger, Traffic
 from .restores import OBSERVATION
 from .site import BACKUP, PAGE, Site
 
 LAPTOP = 'Copy production to a laptop'
+STAGING = 'Copy production to staging'
 PORT = 8081
 GROUP = 2000        # of a copy, so that any file that it creates can be told apart
 
 
 def _copy_of(site: Site, name: str) -> Site:
-    other = Site(site.swarm, name, copy.deepcopy(site.file), PORT)
+    other = type(site)(site.swarm, name, copy.deepcopy(site.file), PORT)
+    other.create_secret()
     other.file['volumes']['neo'] = {}
-    other.backend['deploy']['replicas'] = 0
+    other.backend.setdefault('deploy', {})['replicas'] = 0
     return other
 
 
@@ -37,16 +42,31 @@ def laptop(site: Site, traffic: Traffic) -> None:
 
 def staging(site: Site, traffic: Traffic) -> None:
     """A second stack reads the backup that production is writing, and then goes its own way."""
+    before, after = map(yaml.safe_load, sides(site.lab.manual.listing(PAGE, STAGING, 'diff')))
     other = _copy_of(site, 'staging')
-    other.neo['volumes'] = ['neo:/var/lib/neo', BACKUP + ':/production:ro']
+    other.backend['environment'].pop('RELSTORAGE_READ_ONLY')
+    for name in before['services']['neo']['environment']:
+        del other.neo['environment'][name]
+    other.neo['volumes'] = after['services']['neo']['volumes']
+    # The page advises against this.  It must not lead production's backends astray all the same.
+    if 'networks' in other.neo:
+        other.neo['networks'].append('nw-public')
     other.deploy()
     ledger = Ledger(site.lab.address(site.machine.name), PORT)
     for edit in list(traffic.ledger.edits):
         ledger.record(edit)
     site.wait_for_backup(site.last_tid())
-    refresh = site.lab.manual.block(PAGE, LAPTOP)[-1]
-    other.type(refresh.replace(' neo ', ' NEO '))
-    other.scale('backend', 1)
+    refresh, = site.lab.manual.block(PAGE, STAGING)
+    other.type(refresh.replace('PRODUCTION', site.name))
+
+    other.backend['deploy']['replicas'] = 1
+    other.deploy(wait=False)
+    other.wait_for_log('backend', 'the application cannot start.*NEO_ALLOW_STAGING.*')
+    other.backend['environment'].update(after['services']['backend']['environment'])
+    other.deploy()
+    site.backend['environment']['UPDATED'] = 'beside staging'
+    with site.replacing_backends(traffic):
+        site.deploy()
     traffic.call(ledger.verify)
     expect('not backed up' in other.status()['why'], 'the status does not miss the backup')
 
@@ -64,6 +84,7 @@ def copied_file(site: Site, traffic: Traffic) -> None:
     """Somebody deploys production's file again, with its backup: first on an empty volume, then on
     a copy of production's."""
     other = _copy_of(site, 'copy')
+    other.neo['environment']['NEO_BACKUP'] = BACKUP
     other.neo['user'] = '1000:%d' % GROUP
     other.deploy()
     other.wait_for_log('neo', 'applications are refused, because this volume is new.*')
@@ -77,7 +98,7 @@ def copied_file(site: Site, traffic: Traffic) -> None:
     site.expect_ok()
     other.scale('neo', 1)
     other.wait_for_log('neo', 'applications are refused, because another volume has.*')
-    refusal = other.refused('docker exec NEO neobackup /backup --keep 1h')
+    refusal = other.refused('docker exec NEO neobackup %s --keep 1h' % BACKUP)
     expect('only that one may change it' in refusal, refusal)
     time.sleep(OBSERVATION)
     other.remove()

@@ -1,4 +1,4 @@
-"""The machine that is the only node of the Swarm, with its base images."""
+"""The site's only machine, with its base images."""
 import json
 import shutil
 from collections.abc import Iterator
@@ -13,8 +13,9 @@ from ..podman import BASE, PYTHON_VERSION, base_system
 from . import plone_images, postgres_image
 
 EVENTS = '/var/log/docker-events.log'
-RECORD_EVENTS = ("docker events --format '{{json .}}' -f type=container"
-                 " -f event=start -f event=health_status -f event=kill -f event=die >%s &" % EVENTS)
+RECORD_EVENTS = ("docker events --format '{{json .}}' -f type=container -f event=start"
+                 " -f event=health_status -f event=kill -f event=die >>%s &" % EVENTS)
+MOUNT_BACKUP = 'mkdir -p /srv/disk /srv/backup; mount --bind /srv/disk /srv/backup\n'
 PROXY = 'proxy'
 PROXY_DOCKERFILE = 'FROM %s\nRUN apt-get update && apt-get install -y socat\n' % BASE
 
@@ -38,10 +39,12 @@ def read_events(node: Engine) -> list[Event]:
 
 @contextmanager
 def open_node(lab: Lab) -> Iterator[Swarm]:
+    """The machine has not joined a Swarm yet."""
     system = base_system()
-    with open_swarm(lab, [plone_images.downloads(lab, system)], has_registry=False) as swarm:
+    wheels = [plone_images.mxdev(lab, system), plone_images.downloads(lab, system)]
+    with open_swarm(lab, wheels, has_registry=False) as swarm:
         node = swarm.install('engine')
-        swarm.init(node)
+        swarm.managers = [node.name]
         shutil.copytree(cache.wheels(PYTHON_VERSION), node.machine.path(plone_images.WHEELS),
                         dirs_exist_ok=True)
         swarm.provide_debian(node)
@@ -49,5 +52,5 @@ def open_node(lab: Lab) -> Iterator[Swarm]:
         plone_images.provide(node, system)
         lab.substitute('socat stands for Traefik')
         node.build(PROXY, PROXY_DOCKERFILE)
-        node.machine.run(RECORD_EVENTS)
+        node.machine.run(MOUNT_BACKUP + RECORD_EVENTS)
         yield swarm

@@ -29,6 +29,10 @@ UV_HTTP_TIMEOUT=300 uv pip compile --quiet --no-cache /run/requirements.in \\
 /run/pip/bin/pip wheel --quiet --no-cache-dir --no-deps -w {wheels} -r {wheels}/requirements.txt
 printf 'no-index = true\\nfind-links = ["{wheels}"]\\n' > /etc/uv/uv.toml
 '''.format(wheels=WHEELS, requirements='\n'.join(REQUIREMENTS + CONTAINER_REQUIREMENTS))
+DOWNLOAD_MXDEV = '''
+python3 -m venv /run/pip
+/run/pip/bin/pip download --quiet --no-cache-dir -d %s mxdev
+''' % WHEELS
 
 # The entry script gives the variables their defaults, so a command that `exec` starts lacks them.
 ENTRY_SCRIPT = '''#!/bin/bash -e
@@ -162,6 +166,11 @@ CMD ["start"]
 def downloads(lab: Lab, system: Path) -> Path:
     """Return a layer with uv, which installs only from the wheels in that layer."""
     return lab.layer('plone-wheels', DOWNLOAD, [lab.with_packages(PACKAGES, system)], system)
+
+
+def mxdev(lab: Lab, system: Path) -> Path:
+    """Return a layer with further wheels, for a project that uv does not manage."""
+    return lab.layer('mxdev-wheels', DOWNLOAD_MXDEV, [lab.with_packages(PACKAGES, system)], system)
 
 
 def provide(node: Engine, system: Path) -> None:

@@ -6,9 +6,8 @@ from ..lab import wait_until
 from ..mishaps import expect
 from ..terminal import time_argument
 from ..traffic import Traffic
-from .site import BACKUP, PAGE, Site
+from .site import BACKUP, PAGE, RESTORE, Site
 
-RESTORE = 'Back up and restore'
 LAST_SECONDS = 10.0             # before the loss of a volume, in which edits may be lost
 OBSERVATION = 25.0              # seconds in which a server would have written twice to the backup
 FILES = 'find %s -type f -printf "%%p %%s %%T@\\n" | sort' % BACKUP
@@ -32,7 +31,7 @@ def bad_night(site: Site, traffic: Traffic) -> None:
         _restore(site, evening)
         with traffic.without_edits():
             unwanted = ledger.forget_since(evening)
-            site.scale('backend', 2)
+            site.deploy()
             traffic.call(lambda: ledger.request('GET', '/' + page))
             kept = traffic.shown(unwanted)
     expect(unwanted and not kept, 'the restore has kept %s' % kept)
@@ -118,7 +117,7 @@ def _restore(site: Site, moment: float | None) -> None:
 
 
 def _converse(site: Site, command: str) -> None:
-    site.converse(command, site.lab.manual.quoted(PAGE, RESTORE, 'docker service scale'))
+    site.converse(command, site.lab.manual.quoted(PAGE, RESTORE, site.stop_backends))
 
 
 def _resume(site: Site) -> None:

@@ -1,31 +1,56 @@
 """A stack of docs/replace-relstorage.md, on the Swarm's only node."""
 import re
+from contextlib import AbstractContextManager, nullcontext
 from typing import Any
+
+import yaml
 
 from ..docker.stack import DEPLOY_TIMEOUT, Stack
 from ..docker.swarm import Swarm
 from ..lab import wait_until
+from ..manual import sides
 from ..mishaps import expect
+from ..traffic import Traffic
+from . import project
 from .node import PROXY, Event, read_events
 
 PAGE = 'replace-relstorage'
-BACKUP = '/srv/backup/neo'
+SERVER = 'Prepare the server'
+IMAGE = "Prepare the backend's image"
+RESTORE = 'Back up and restore'
+BACKUP = '/srv/backup/site'
 HEALTHY = 'health_status: healthy'
 
 
 class Site(Stack):
-    """Change `file`, and call `deploy`."""
+    """Change `file`, and call `deploy`. `ComposeSite` overrides what differs under Compose."""
+
+    example = 'Edit the stack file for Swarm'       # the heading
+    secret_block = 1
+    stop_backends = 'docker service scale'          # how the page's commands begin
+    restart_server = 'docker service update'
 
     def __init__(self, swarm: Swarm, name: str, file: Any, port: int) -> None:
         super().__init__(swarm, name, file)
         self.node = swarm.manager
         self.machine = self.node.machine
+        self.file = file or self.versions()[0]
+        self.add_proxy(port)
+
+    def add_proxy(self, port: int) -> None:
         # Like Traefik, it sends requests only to healthy tasks: Swarm resolves no others.
-        file['services']['proxy'] = {
+        self.file['services']['proxy'] = {
             'image': PROXY,
-            'command': 'socat TCP-LISTEN:8080,fork,reuseaddr TCP:%s_backend:8080' % name,
+            'command': 'socat TCP-LISTEN:8080,fork,reuseaddr TCP:%s_backend:8080' % self.name,
             'ports': [{'target': 8080, 'published': port, 'mode': 'host'}],
             'networks': ['nw-public']}
+
+    def versions(self) -> tuple[Any, Any]:
+        """Return the page's example before its edit, and after it."""
+        diff = self.lab.manual.listing(PAGE, self.example, 'diff')
+        diff = diff.replace('NODE', self.machine.name).replace('BACKEND_IMAGE', 'site-backend')
+        before, after = map(yaml.safe_load, sides(diff))
+        return before, after
 
     @property
     def backend(self) -> Any:
@@ -35,19 +60,52 @@ class Site(Stack):
     def neo(self) -> Any:
         return self.file['services']['neo']
 
-    def follow(self, heading: str) -> str:
-        return self.type(*self.lab.manual.block(PAGE, heading))
+    @property
+    def backends(self) -> int:
+        return int(self.backend.get('deploy', {}).get('replicas', 1))
+
+    def follow(self, heading: str, number: int = 0) -> str:
+        return self.type(*self.lab.manual.block(PAGE, heading, number))
+
+    def write(self, files: dict[str, str]) -> None:
+        for name, text in files.items():
+            path = self.swarm.project / name
+            path.parent.mkdir(exist_ok=True)
+            path.write_text(text)
+
+    def generate_project(self) -> None:
+        self.swarm.init(self.node)
+        self.write(project.FILES)
+        self.type('uv lock --directory backend', 'docker network create --driver overlay nw-public')
+
+    def add_package(self) -> None:
+        self.follow(IMAGE)
+
+    def create_secret(self) -> None:
+        self.follow(SERVER, self.secret_block)
+
+    def build(self) -> None:
+        self.type('docker build --quiet -t site-backend backend')
 
     def deploy(self, wait: bool = True) -> None:
         self.avoid_virtual_addresses()
         self.save()
-        self.type('timeout %d docker stack deploy -c STACK.yaml --prune --resolve-image never'
-                  ' --quiet --detach=%s STACK' % (DEPLOY_TIMEOUT, 'false' if wait else 'true'))
+        command, = self.lab.manual.block(PAGE, self.example)
+        self.lab.substitute('a deploy asks no registry, and removes the services that are gone')
+        options = '--prune --resolve-image never --quiet --detach=' + ('false' if wait else 'true')
+        self.type('timeout %d %s' % (DEPLOY_TIMEOUT, command.replace('--detach=false', options)))
         if wait:
             # The command does not wait for the last old task, which gets 10 s to stop.
-            replicas = self.backend['deploy']['replicas']
-            wait_until(lambda: expect(len(self.containers('backend')) == replicas,
+            wait_until(lambda: expect(len(self.containers('backend')) == self.backends,
                                       'an old backend still runs'))
+
+    def replacing_backends(self, traffic: Traffic) -> AbstractContextManager[None]:
+        """Declare what the block's deploy costs the visitors."""
+        return nullcontext()
+
+    def read_only(self, traffic: Traffic) -> AbstractContextManager[None]:
+        """The same for a block whose backends cannot save."""
+        return traffic.read_only()
 
     def kill(self, service: str) -> None:
         """End its task without warning, and start no other."""
@@ -90,4 +148,4 @@ class Site(Stack):
     def events(self, service: str, *actions: str) -> list[Event]:
         """Return what Docker has reported of the service's containers."""
         return [event for event in read_events(self.node) if event.action in actions
-                and event.container.startswith('%s_%s.' % (self.name, service))]
+                and re.match(self.container_names(service), event.container)]

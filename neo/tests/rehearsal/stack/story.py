@@ -1,16 +1,22 @@
-"""The steps of the part, in their order. NEO_REHEARSAL_STEPS chooses among those after the move."""
+"""The steps of the parts `stack` and `stack-compose`, in their order. NEO_REHEARSAL_STEPS chooses
+among those after the move."""
 import os
 from collections.abc import Callable
 
 from ..lab import Lab
+from ..plone import PORT
 from ..traffic import Traffic
-from . import confinement, memory, moves, neighbors, replacements, restores
+from . import confinement, memory, monitoring, moves, neighbors, replacements, restores
+from .compose_site import ComposeSite
 from .node import open_node
 from .site import Site
 
 VISITORS = 4        # enough to occupy all threads of both backends while they wait
 STEPS: dict[str, Callable[[Site, Traffic], None]] = {
     'memory': memory.measure,
+    'alerts': monitoring.set_up_alerts,
+    'status-page': monitoring.open_status_page,
+    'reboot': monitoring.boot_without_the_disk,
     'replace': replacements.replace,
     'hang': replacements.hang,
     'upgrade': replacements.upgrade,
@@ -24,13 +30,24 @@ STEPS: dict[str, Callable[[Site, Traffic], None]] = {
     'long-outage': replacements.long_outage,
     'return': moves.return_to_relstorage,
 }
+# The others are about Swarm's rules, or do not depend on who starts the containers.
+COMPOSE_STEPS = 'alerts status-page reboot bad-night staging return'
 
 
-def rehearse(lab: Lab) -> None:
-    names = os.environ.get('NEO_REHEARSAL_STEPS', ' '.join(STEPS)).split()
+def under_swarm(lab: Lab) -> None:
+    _rehearse(lab, Site, ' '.join(STEPS))
+
+
+def under_compose(lab: Lab) -> None:
+    _rehearse(lab, ComposeSite, COMPOSE_STEPS)
+
+
+def _rehearse(lab: Lab, kind: type[Site], usual_steps: str) -> None:
+    names = os.environ.get('NEO_REHEARSAL_STEPS', usual_steps).split()
     steps = {'move': moves.move} | {name: STEPS[name] for name in names}
     with open_node(lab) as swarm:
-        site = moves.start_on_relstorage(swarm)
+        site = kind(swarm, 'site', None, PORT)
+        moves.start_on_relstorage(site)
         with Traffic(lab, site.machine.name, visitors=VISITORS) as traffic:
             for name, step in steps.items():
                 lab.say('---- ' + name)

@@ -6,9 +6,8 @@ import yaml
 from ..docker.stack import NEXT_RELEASE
 from ..manual import sides
 from ..mishaps import expect
-from .site import MACHINES, PAGE, Site
+from .site import MACHINES, PAGE, PREPARE, Site
 
-PREPARE = 'Prepare three servers'
 GROW = 'From one container to three'
 UPDATE = 'Update one service at a time'
 DRAIN = 'Drain a machine'
@@ -20,9 +19,11 @@ def install(site: Site) -> None:
     site.swarm.provide_debian(site.swarm.manager)
     credentials = site.lab.manual.listing(PAGE, PREPARE, 'ini')
     (site.swarm.project / 'backup-aws.conf').write_text(site.complete(credentials))
-    site.follow(PREPARE)
-    site.type('install -d -o 1000 /srv/backup/neo', 'docker node update --label-add neo=true NODE')
-    site.file = site.example('stack.yaml')
+    site.create_secrets()
+    site.follow(PREPARE, 1)
+    site.type('install -d -o 1000 /srv/backup/STACK')
+    before, _ = sides(site.lab.manual.listing(PAGE, GROW, 'diff'))
+    site.file = yaml.safe_load(site.complete(before))
     site.file['services']['neo']['image'] = site.complete('REGISTRY/neo:TAG')
     site.avoid_virtual_addresses()
     site.deploy()
@@ -36,8 +37,7 @@ def grow(site: Site) -> None:
     with site.application.undisturbed('the growth'):
         site.follow(GROW)
         site.wait_for_log('neo', 'the site now has two copies')
-    setting = yaml.safe_load(site.lab.manual.quoted(PAGE, GROW, 'NEO_MASTERS:'))
-    site.masters = setting['NEO_MASTERS']
+    site.masters = site.ask('echo ' + site.file['x-settings']['NEO_MASTERS']).strip()
     site.application.stop()
     site.application.start()
 
@@ -83,6 +83,7 @@ def new_site(site: Site) -> None:
     """Three empty servers of the complete example begin a site, under another stack's name."""
     other = site.neighbor('other')
     other.file = other.example('three-servers.yaml')
+    other.create_secrets()
     other.save()
     other.follow(GROW)
     other.application.start()

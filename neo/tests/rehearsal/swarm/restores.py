@@ -62,6 +62,7 @@ def lose_everything(site: Site) -> None:
     """Only the bucket, the registry and the operator's files are left."""
     lost_at = _lose(site, *MACHINES)
     site.form_swarm()
+    site.create_secrets()
     site.deploy()
     site.wait_for_log('neo.?', 'applications are refused.*')
     refusal = site.try_application()

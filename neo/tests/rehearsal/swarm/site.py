@@ -15,6 +15,7 @@ from ..lab import REPOSITORY, wait_until
 from ..mishaps import expect
 
 PAGE = 'containers'
+PREPARE = 'Prepare three servers'
 MACHINES = {'neo': 'db1', 'neo2': 'db2', 'neo3': 'db3'}     # by their services
 WORKER = 'web'          # runs the application, and never fails
 BUCKET = 'backups'
@@ -29,17 +30,17 @@ class Site(Stack):
         self._bucket = store.client()
         self.application = application.Application(self.lab, self._launch, self._kill, self._log)
         self._commits = '/var/log/%s.commits' % name        # on the worker
-        self.masters = 'neo'        # the application's setting at its next start
+        self.masters = name + '_neo'        # the application's setting at its next start
         self.placeholders = {
             'NODE': MACHINES['neo'], 'NODE2': MACHINES['neo2'], 'NODE3': MACHINES['neo3'],
             'REGISTRY': swarm.internet.registry, 'TAG': 'first',
-            'BUCKET': BUCKET, 'PREFIX': name, 'ENDPOINT': endpoint,
+            'BUCKET': BUCKET, 'ENDPOINT': endpoint,
             'ACCESS_KEY': ADMINISTRATOR.access_key, 'SECRET_KEY': ADMINISTRATOR.secret_key}
 
     def neighbor(self, name: str) -> 'Site':
         """Return another site for the same machines, which is yet to be deployed."""
         other = Site(self.swarm, name, self._store, self.placeholders['ENDPOINT'])
-        other.masters = self.masters
+        other.masters = self.masters.replace(self.name, name)
         other.placeholders['TAG'] = self.placeholders['TAG']
         return other
 
@@ -80,9 +81,13 @@ class Site(Stack):
             swarm.join(node, 'manager')
         swarm.join(swarm.install(WORKER), 'worker')
 
+    def create_secrets(self) -> None:
+        self.type(*self.lab.manual.block('replace-relstorage', 'Prepare the server', 1))
+        self.follow(PREPARE)
+
     def wait_for_servers(self) -> None:
         for service in MACHINES:
-            wait_until(partial(self.ask, 'docker exec NEO curl --fail %s:9998/live' % service))
+            wait_until(partial(self.ask, 'docker exec NEO curl -f STACK_%s:9998/live' % service))
 
     def expect_redundancy(self) -> None:
         def check() -> None:
@@ -109,7 +114,7 @@ class Site(Stack):
     def _backup_files(self) -> list[str]:
         """Return the keys of the files of transactions: PREFIX/GENERATION/...-LAST_TID.neobackup"""
         pages = self._bucket.get_paginator('list_objects_v2').paginate(
-            Bucket=BUCKET, Prefix=self.placeholders['PREFIX'] + '/')
+            Bucket=BUCKET, Prefix=self.name + '/')
         return [entry['Key'] for page in pages for entry in page.get('Contents', [])
                 if entry['Key'].endswith(SUFFIX)]
 
@@ -134,7 +139,7 @@ class Site(Stack):
                                     '[ -z "$old" ] || docker service rm $old'))
         self.ask(
             'docker service create --detach --name STACK_backend --restart-condition none'
-            ' --constraint node.hostname==%s --network STACK_default --endpoint-mode dnsrr'
+            ' --constraint node.hostname==%s --network STACK_nw-internal --endpoint-mode dnsrr'
             ' --no-healthcheck --stop-signal KILL --mount type=bind,src=%s,dst=/commits'
             ' --secret STACK_neo -e NEO_SECRET_FILE=/run/secrets/STACK_neo -e NEO_MASTERS=%s'
             ' -e AWS_EC2_METADATA_DISABLED=true REGISTRY/neo:TAG %s'
