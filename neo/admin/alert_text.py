@@ -1,7 +1,9 @@
 """The wording of an alert: a subject that can be read at a glance, then the details."""
 import re
+from collections.abc import Iterable
 from typing import NamedTuple
 
+from ..cluster.addresses import is_loopback, is_wildcard
 from ..cluster.formatting import printable
 from ..cluster.monitoring import health, problems, summary
 from ..cluster.monitoring.machines import machines
@@ -9,8 +11,10 @@ from ..protocol.packets import DescribeCluster
 from ..protocol.types import NodeState
 
 SUBJECT = 80                    # characters for the problems in a subject
+SITE = 40                       # characters for the hosts in a subject, unless one has more
 DOWN = problems.DOWN.name       # the kind of a problem
 CONSEQUENCES = 'reserve', 'filling', 'security'     # in a subject only if there is nothing else
+UNDELIVERED = 'alerts by email fail', 'alerts by command fail'      # kinds, which are wordings
 RECURRING = ('This keeps returning, so the status may be OK in between. Look for the cause in the'
              ' logs of the nodes, and check their machines and network links.')
 
@@ -49,6 +53,30 @@ def compose(description: DescribeCluster.Answer, changes: list[Change], sender: 
         'Now: ' + reason, *advice, '',
         'Sent by %s.' % sender, '']
     return '\n'.join(map(printable, lines))
+
+
+def compose_test(cluster: str, sender: str) -> str:
+    lines = ['[NEO %s] TEST: alerts reach you' % cluster, '',
+             'An operator has requested this test. It says nothing about the cluster.', '',
+             'Sent by %s.' % sender, '']
+    return '\n'.join(map(printable, lines))
+
+
+def site_name(masters: Iterable[str], own_host: str) -> str:
+    """Return the hosts of the masters, which all admin nodes know, even without a primary."""
+    hosts = sorted({own_host if is_loopback(host) or is_wildcard(host) else host
+                    for host in masters})
+    name = ', '.join(hosts)
+    if len(hosts) > 1 and len(name) > SITE:
+        return '%s and %d more' % (hosts[0], len(hosts) - 1)
+    return name
+
+
+def with_site(text: str, site: str, is_staging: bool) -> str:
+    """Add the site at the end of the subject, since mail filters rely on its beginning."""
+    subject, _, body = text.partition('\n')
+    label = 'staging site' if is_staging else 'site'
+    return '%s [%s %s]\n%s' % (subject, label, printable(site), body)
 
 
 def _detail(change: Change) -> str:
@@ -104,6 +132,8 @@ def _phrases(description: DescribeCluster.Answer, changes: list[Change], state: 
 
 def _gist(change: Change) -> str:
     """Return a problem without its explanation, which follows a colon."""
+    if change.kind in UNDELIVERED:
+        return change.text.partition(problems.SEPARATOR)[0]
     clauses = re.split(r': |\. ', change.text)
     is_titled = change.subject not in ('restore', 'following', 'site', *CONSEQUENCES)
     is_placed = any(clause.startswith('partition') for clause in clauses[1:2])

@@ -17,7 +17,7 @@ from ..protocol.packets import DescribeCluster
 from ..protocol.types import MAX_TIME, NodeInfo, NodeState, SentAlert
 from .alert_problems import (FULL, NEARLY_FULL, UNREACHABLE, Key, Problem, brief_problem,
                              is_measured, problems, subjects)
-from .alert_text import DOWN, Change, compose, located
+from .alert_text import DOWN, UNDELIVERED, Change, compose, located
 from .lagging_storages import Lags
 from .recurrences import LASTS, LOST_PRIMARY, SERVES, Recurrences
 
@@ -33,6 +33,7 @@ EXPECTED = 'filling', 'security'        # consequences of other problems, or int
 class Alert(NamedTuple):
     text: str                           # a subject line, followed by details and advice
     records: list[SentAlert]            # for the other admin nodes, once it is delivered
+    is_about_alerts: bool = False       # it only says that a channel fails, or works again
 
 
 @dataclass
@@ -147,8 +148,9 @@ class Alerts:
         if not keys:
             return None
         text = compose(description, [self._change(key, key in found) for key in keys], sender)
+        is_about_alerts = all(kind in UNDELIVERED for _, kind in keys)
         keys += [key for key in found if key[0] in EXPECTED and not self._events[key].reported]
-        return Alert(text, [self._record(now, key) for key in keys])
+        return Alert(text, [self._record(now, key) for key in keys], is_about_alerts)
 
     def _change(self, key: Key, has_begun: bool) -> Change:
         streak = self._recurrences.persistent(key)

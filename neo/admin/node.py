@@ -12,7 +12,7 @@ from ..protocol import limits
 from ..protocol.packets import (DescribeActivity, DescribeCluster, DescribeIds, DescribeVitals,
                                 Identify, ProtectionTold)
 from ..protocol.types import Address, BackupAge, ClusterState, ErrorCode, NodeKind, Refusal
-from . import delivered_alerts, own_server, primary as follow, serve, worker
+from . import alert_testing, delivered_alerts, own_server, primary as follow, serve, worker
 from .lookout import Lookout
 from .recurrences import LOST_PRIMARY, SERVES
 from .refusal import NOT_ASKED, refusal_in
@@ -52,6 +52,7 @@ class Admin(Node):
 
     kind = NodeKind.ADMIN
     has_page = has_alerts = False       # is `latest` asked for, and for what?
+    alert_watch: object = None          # an alert_polling.Watch, if a channel is set
     server: own_server.OwnServer | None = None      # if a neoserver runs this node
 
     def __init__(self, rnd, cluster, masters, address, name='', backup_max_age=0):
@@ -293,4 +294,5 @@ class Admin(Node):
             description.refusal = NOT_ASKED
         return description
 
-    handlers = handler_table(discovery, follow, delivered_alerts, own_server, serve, vitals, worker)
+    handlers = handler_table(discovery, follow, alert_testing, delivered_alerts, own_server, serve,
+                             vitals, worker)

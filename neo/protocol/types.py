@@ -498,6 +498,9 @@ problem, which `subject` and `kind` identify.  It `is_open` unless that alert re
 `needs_check` if a restart makes the cluster forget it.""",
                    destination=Count, subject=Label, kind=Label, text=Label, time=Count,
                    times=Count, is_open=Bool, needs_check=Bool)
+Delivery = Struct('Delivery', """An attempt to send an alert through a `channel`.  Once it
+`has_ended`, `failure` says why it has not reached every recipient, or is empty.""",
+                  channel=Label, has_ended=Bool, failure=Text)
 # Seconds: 1, 1.5, 2, 3, 5 and 7 times each power of ten, from 0.1 ms to 70 s.
 BOUNDS = tuple([float('%se%d' % (factor, power)) for power in range(-4, 2)
                 for factor in ('1', '1.5', '2', '3', '5', '7')])

@@ -667,6 +667,11 @@ class SentAlert(NamedTuple):
     is_open: bool
     needs_check: bool
 
+class Delivery(NamedTuple):
+    channel: str
+    has_ended: bool
+    failure: str
+
 BOUNDS: tuple
 
 class Durations(NamedTuple):

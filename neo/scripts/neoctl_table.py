@@ -1,7 +1,7 @@
 """The commands of neoctl, by task (docs/contributing.md, "Add a command or an option")."""
-from ..commands import (cert, check, copies, finalize, holds, inspect, keep_history, log, masters,
-                        nodes, pack, rescued, resume, sites, start_stop, state, storages, summary,
-                        switchover, top, truncate, watch)
+from ..commands import (alerts, cert, check, copies, finalize, holds, inspect, keep_history, log,
+                        masters, nodes, pack, rescued, resume, sites, start_stop, state, storages,
+                        summary, switchover, top, truncate, watch)
 from ..commands.base.command import Command
 from ..commands.blobs import check as blobs_check
 from ..commands.blobs import deletion, forget, move, status, store
@@ -24,6 +24,7 @@ TABLE: dict[str, list[type[Command]]] = {
         state.PrintCluster,
         state.PrintPrimary,
         state.PrintIds,
+        alerts.AlertTest,
     ],
     'Investigate the data': [
         log.Log,

@@ -92,6 +92,10 @@ OLD_DATABASE = _declare(Kind(
     "ZEO's old file has new commits: %(path)s has changed since the move, and the cluster and its"
     ' backups lack those edits. Stop Zope and ZEO, and follow "Zope is back on ZEO" in'
     ' docs/emergencies.md. To end this warning afterwards, rename the file'))
+# Alerts are recorded by the words before the separator, so a cause that changes is one problem.
+UNDELIVERED = _declare(Kind(
+    'undelivered alerts',
+    'alerts by %(channel)s fail; cause: %(cause)s. Correct that, then run `neoctl test-alert`'))
 SERVER = _declare(Kind('server'))       # what a neoserver knows of its backup and its nodes
 GROWTH = _declare(Kind('growth'))       # why a neoserver has not added the other members yet
 

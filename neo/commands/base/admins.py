@@ -126,6 +126,16 @@ class Admins:
         self._least_timeout = LAST_REQUEST
         return answer
 
+    def separately(self) -> dict[tuple[str, int], 'Admins']:
+        """Return for each address a callable that uses no other, with the same time limit."""
+        result = {}
+        for address in self._addresses:
+            single = Admins([address], None, self._certificates, self._required, self._expected,
+                            self._masters, self._destroys)
+            single.until = self.until
+            result[address] = single
+        return result
+
     def _admit(self, address: tuple[str, int], description: DescribeCluster.Answer) -> bool:
         """Return whether to use this admin node.  If not, forget its address."""
         cluster = description.cluster

@@ -9,6 +9,7 @@ from collections.abc import Callable
 from email import policy
 from email.message import EmailMessage
 from email.utils import formatdate, make_msgid
+from functools import partial
 from hashlib import sha256
 from logging import WARNING
 from queue import SimpleQueue
@@ -16,16 +17,21 @@ from socket import gethostname
 from threading import Event, Thread
 from time import sleep
 
-from ...admin.alert_polling import Watch
+from ...admin.alert_polling import IsDelivered, Watch
+from ...admin.alert_timing import Alert
 from ...admin.node import Admin
 from ...cluster.addresses import readable
 from ...cluster.formatting import printable
 from ...configuration.options import IMPLICIT, NO_TLS, STARTTLS, UsageError
+from ...protocol.types import Delivery
 from ...saved_files import normalized_path, read_normalized
 
 TIMEOUT = 60.0                 # for a command or a mail server
 PAUSES = 10.0, 60.0, 600.0      # before each retry
+CAUSE = 400                     # characters of a failure in the status
 Log = Callable[[int, str], None]
+# Sends a text, or raises Failed.  If only some recipients were refused, it returns which.
+Channel = Callable[[str], str | None]
 
 
 class Failed(Exception):
@@ -33,20 +39,20 @@ class Failed(Exception):
 
 
 # -- channels -------------------------------------------------------------------------------------
-def by_command(command: str) -> Callable[[str], None]:
+def by_command(command: str) -> Channel:
     """Return a channel that runs a shell command, with the text on stdin and its first line in
     NEO_ALERT."""
     return lambda text: _run(['/bin/sh', '-c', command], text)
 
 
-def by_mail(options: Namespace, log: Log) -> Callable[[str], None]:
+def by_mail(options: Namespace, log: Log) -> Channel:
     """Return a channel that sends email, with the local `sendmail` if there is no server."""
-    def send(text: str) -> None:
+    def send(text: str) -> str | None:
         mail = _compose(text, options.alert_from or 'neo@' + gethostname(), options.alert_email)
         if options.smtp is None:
             sender = ['-f', options.alert_from] if options.alert_from else []
             _run([sendmail() or 'sendmail', '-t', '-oi', *sender], mail.as_string())
-            return
+            return None
         server = readable(options.smtp)
         try:
             refused = _submit(mail, options)
@@ -56,9 +62,12 @@ def by_mail(options: Namespace, log: Log) -> Callable[[str], None]:
             raise Failed('%s: %s' % (server, _reply(error.smtp_code, error.smtp_error))) from error
         except (OSError, UnicodeError) as error:
             raise Failed('%s: %s' % (server, error)) from error
-        if refused:                     # a retry would hold up later alerts to the others
-            log(WARNING, 'an alert did not reach every recipient: %s refused %s' % (
-                server, _recipients(refused)))
+        if not refused:
+            return None
+        # This is not raised, because a retry would hold up later alerts to the others.
+        refusal = '%s refused %s' % (server, _recipients(refused))
+        log(WARNING, 'an alert did not reach every recipient: ' + refusal)
+        return refusal
     return send
 
 
@@ -164,19 +173,25 @@ def check(options: Namespace) -> None:
 
 def begin(options: Namespace, node: Admin, log: Log) -> None:
     """Start checking the cluster periodically, if any alert channel is configured."""
-    channels = []
+    senders = []
     if options.alert_command is not None:
-        channels.append(by_command(options.alert_command))
+        senders.append(Sender('command', by_command(options.alert_command), log))
     if options.alert_email is not None:
-        channels.append(by_mail(options, log))
-    if not channels:
-        return
-    senders = [Sender(channel, log) for channel in channels]
+        senders.append(Sender('email', by_mail(options, log), log))
+    if senders:
+        host = gethostname()
+        Watch(node, destination(options, host), partial(deliver, senders), host, senders)
 
-    def send(text: str) -> Callable[[], bool]:
-        deliveries = [sender.send(text) for sender in senders]
-        return lambda: all(delivery.is_set() for delivery in deliveries)
-    Watch(node, destination(options, gethostname()), send, gethostname())
+
+def deliver(senders: list['Sender'], alert: Alert) -> IsDelivered:
+    if alert.is_about_alerts:
+        # With one attempt, and only through working channels, it can never end a failure.  So it
+        # cannot cause an endless series of such alerts.
+        notices = [sender.send(alert.text, retries=False)
+                   for sender in senders if not sender.failure]
+        return lambda: any(notice.is_set() for notice in notices)
+    deliveries = [sender.send(alert.text) for sender in senders]
+    return lambda: all(delivery.is_set() for delivery in deliveries)
 
 
 def destination(options: Namespace, host: str) -> int:
@@ -192,26 +207,62 @@ def destination(options: Namespace, host: str) -> int:
 class Sender:
     """Sends queued alerts in order, in its own thread, so that the admin node never waits."""
 
-    def __init__(self, channel: Callable[[str], None], log: Log) -> None:
-        self._queue: SimpleQueue[tuple[str, Event]] = SimpleQueue()
+    def __init__(self, name: str, channel: Channel, log: Log) -> None:
+        self.name = name
+        self.failure = ''               # why the last attempt did not reach everybody
+        self._queue: SimpleQueue[tuple[str, bool, Event]] = SimpleQueue()
         self._channel, self._log = channel, log
         Thread(target=self._run, name='alerts', daemon=True).start()
 
-    def send(self, text: str) -> Event:
+    def send(self, text: str, retries: bool = True) -> Event:
         """Queue an alert, and return an event that is set once it is delivered."""
         delivered = Event()
-        self._queue.put((text, delivered))
+        self._queue.put((text, retries, delivered))
         return delivered
+
+    def test(self, text: str) -> Callable[[], Delivery]:
+        """Make one attempt in another thread: the queue may be waiting for a retry."""
+        delivery = Delivery(self.name, False, '')
+
+        def run() -> None:
+            nonlocal delivery
+            try:
+                failure = self._attempt(text)
+            except Failed as error:
+                self._log(WARNING, 'a test alert was not sent: %s' % error)
+                failure = _cause(str(error))
+            delivery = Delivery(self.name, True, failure)
+        Thread(target=run, name='test alert', daemon=True).start()
+        return lambda: delivery
+
+    def _attempt(self, text: str) -> str:
+        """Return which recipients were refused while others were not, or ''.  Raises Failed."""
+        try:
+            refusal = _cause(self._channel(text) or '')
+        except Failed as error:
+            self.failure = _cause(str(error))
+            raise
+        self.failure = refusal
+        return refusal
 
     def _run(self) -> None:
         while True:
-            text, delivered = self._queue.get()
-            for pause in *PAUSES, None:
+            text, retries, delivered = self._queue.get()
+            pauses = PAUSES if retries else ()
+            for pause in *pauses, None:
                 try:
-                    self._channel(text)
+                    self._attempt(text)
                     delivered.set()
                     break
                 except Failed as error:
                     self._log(WARNING, 'an alert was not sent: %s%s' % (
                         error, '' if pause is None else '; trying again in %g s' % pause))
                     sleep(pause or 0)
+
+
+def _cause(message: str) -> str:
+    """Return one short line.  A command may print any amount, usually with its error last."""
+    line = printable(' '.join(message.split())).rstrip('.:')
+    if len(line) <= CAUSE:
+        return line
+    return '%s … %s' % (line[:CAUSE // 2], line[-CAUSE // 2:])

@@ -273,7 +273,7 @@ def test_an_all_clear_is_not_repeated_because_one_of_two_channels_fails() -> Non
 def test_an_alert_that_arrives_after_a_newer_one_is_the_last_word() -> None:
     """Its record makes the admin nodes correct it."""
     admin, arrived = Admin(Random(1), 'test', [('m', 1)], ('a', 1), 'admin'), Event()
-    Watch(admin, 0, lambda text: arrived.is_set, 'db1')
+    Watch(admin, 0, lambda alert: arrived.is_set, 'db1')
     admin.start(0)
 
     def check(now: int) -> None:

@@ -102,7 +102,8 @@ def _get_an_alert(site: Site) -> None:
     site.lab.substitute('a command gets the alert, instead of a mail server')
     site.machine.write(SETTINGS,
                        '[admin]\nalert-command = cat >>/tmp/alerts\nbackup-max-age = 1min\n')
-    site.lab.follow(site.machine, 'alerts', 'Get alerts')
+    site.lab.follow(site.machine, 'alerts', 'Get alerts from an installation')
+    site.machine.run('grep TEST /tmp/alerts')
     wait_until(lambda: site.machine.run('grep "WARNING.*backup" /tmp/alerts'), 120)
 
 

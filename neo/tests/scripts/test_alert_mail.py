@@ -1,70 +1,21 @@
 """Alert mail, against a real SMTP server on loopback."""
-import asyncio
 import ssl
-import threading
-from collections.abc import Iterator
-from contextlib import contextmanager
 from datetime import datetime, timezone
 from email import message_from_bytes, policy
 from pathlib import Path
 from typing import Any
 
 import pytest
-from aiosmtpd.smtp import SMTP, AuthResult
 
 from ...configuration.certificates import init, issue
 from ...configuration.options import ADMIN, UsageError, read
 from ...scripts.daemon import alert_channels
+from ..mail_server import PASSWORD, Mailbox, server
 from ..pages import files
 
 TEXT = 'test: WARNING: S2 is down\n\nNow: S2 is down\nStart Zürich (S2) again.\n'
-PASSWORD = ' open sesame#'
 # The server cannot see that a connection had TLS from the start, and warns of its own attribute.
 pytestmark = pytest.mark.filterwarnings('ignore:Requiring AUTH', 'ignore:Session.login_data')
-
-
-class Mailbox:
-
-    def __init__(self) -> None:
-        self.port = 0
-        self.envelopes: list[Any] = []
-        self.logins: list[tuple[bytes, bytes]] = []
-
-    def authenticate(self, server: Any, session: Any, envelope: Any, method: str, data: Any) -> Any:
-        self.logins.append(tuple(data))
-        return AuthResult(success=tuple(data) == (b'neo', PASSWORD.encode()), handled=False)
-
-    async def handle_RCPT(self, server: Any, session: Any, envelope: Any, address: str,
-                          options: Any) -> str:
-        if address.startswith('gone'):
-            return '550 no such user'
-        envelope.rcpt_tos.append(address)
-        return '250 OK'
-
-    async def handle_DATA(self, server: Any, session: Any, envelope: Any) -> str:
-        self.envelopes.append(envelope)
-        return '250 OK'
-
-
-@contextmanager
-def server(implicit: ssl.SSLContext | None = None, **settings: Any) -> Iterator[Mailbox]:
-    mailbox, loop = Mailbox(), asyncio.new_event_loop()
-    listener = loop.run_until_complete(loop.create_server(lambda: SMTP(
-        mailbox, hostname='mail.example', authenticator=mailbox.authenticate, loop=loop,
-        **settings), '127.0.0.1', 0, ssl=implicit))
-    mailbox.port = listener.sockets[0].getsockname()[1]
-    thread = threading.Thread(target=loop.run_forever)
-    thread.start()
-    try:
-        yield mailbox
-    finally:
-        loop.call_soon_threadsafe(loop.stop)
-        thread.join()
-        listener.close()
-        for task in asyncio.all_tasks(loop):
-            task.cancel()
-            loop.run_until_complete(asyncio.wait([task]))
-        loop.close()
 
 
 @pytest.fixture

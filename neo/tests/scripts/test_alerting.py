@@ -5,7 +5,11 @@ from queue import SimpleQueue
 
 import pytest
 
-from ...scripts.daemon.alert_channels import Failed, Sender, by_command, destination
+from ...admin.alert_timing import Alert
+from ...protocol.types import Delivery
+from ...scripts.daemon.alert_channels import (CAUSE, Failed, Sender, by_command, deliver,
+                                              destination)
+from ..daemons import wait_for
 
 TEXT = 'test: WARNING: S2 is down\n\nNow: S2 is down\nStart S2 again.\n'
 
@@ -23,7 +27,7 @@ def test_by_a_command(tmp_path: Path) -> None:
 
 def test_only_an_alert_that_arrived_counts_as_delivered() -> None:
     log: SimpleQueue[str] = SimpleQueue()
-    sender = Sender(by_command('grep -q WARNING'), lambda level, text: log.put(text))
+    sender = Sender('command', by_command('grep -q WARNING'), lambda level, text: log.put(text))
     assert sender.send(TEXT).wait(20)
     delivered = sender.send('refused')
     assert 'trying again' in log.get(timeout=20) and not delivered.is_set()
@@ -40,7 +44,43 @@ def test_a_local_mailbox_is_not_shared_by_machines(email: str | None, is_shared:
 def test_the_next_alert_is_sent_after_the_last_retry(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr('neo.scripts.daemon.alert_channels.PAUSES', (0.0,))
     log: list[str] = []
-    sender = Sender(by_command('grep -q WARNING'), lambda level, text: log.append(text))
+    sender = Sender('command', by_command('grep -q WARNING'), lambda level, text: log.append(text))
     refused = sender.send('refused')
     assert sender.send(TEXT).wait(20) and not refused.is_set()
     assert ['trying again' in line for line in log] == [True, False]
+
+
+def result_of_test(sender: Sender, text: str) -> Delivery:
+    delivery = sender.test(text)
+    wait_for(lambda: delivery().has_ended, 'the end of the test')
+    return delivery()
+
+
+def test_a_test_passes_an_alert_that_awaits_its_retry() -> None:
+    sender = Sender('command', by_command('grep -q WARNING'), lambda level, text: None)
+    refused = sender.send('refused')
+    assert wait_for(lambda: sender.failure, 'the failure') == '/bin/sh exited with status 1'
+    assert result_of_test(sender, TEXT) == Delivery('command', True, '')
+    assert not sender.failure and not refused.is_set()
+
+
+def test_a_later_alert_ends_a_failure() -> None:
+    command = 'grep -q WARNING || { seq 10000; echo the reason; exit 1; } >&2'
+    sender = Sender('command', by_command(command), lambda level, text: None)
+    failure = result_of_test(sender, 'refused').failure
+    assert failure == sender.failure and failure.endswith('10000 the reason')
+    assert len(failure) < CAUSE + 10
+    assert sender.send(TEXT).wait(20) and not sender.failure
+
+
+def test_only_working_channels_report_a_failing_one_and_only_once(tmp_path: Path) -> None:
+    log: SimpleQueue[str] = SimpleQueue()
+    broken, working = [
+        Sender('command', by_command('tee -a %s | grep -q %s' % (tmp_path / name, accepted)),
+               lambda level, text: log.put(text))
+        for name, accepted in [('broken', 'real'), ('working', 'notice')]]
+    assert not deliver([broken], Alert('first\n', [], is_about_alerts=True))()
+    assert 'trying again' not in log.get(timeout=20) and broken.failure
+    wait_for(deliver([broken, working], Alert('notice\n', [], is_about_alerts=True)), 'the notice')
+    assert broken.send('real\n').wait(20)
+    assert (tmp_path / 'broken').read_text() == 'first\nreal\n'

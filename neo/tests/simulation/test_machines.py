@@ -45,10 +45,11 @@ class Site:
 
     def _admin(self, name: str, label: str) -> Any:
         def make(machine: Machine, rnd: Any) -> Admin:
-            def send(text: str) -> Any:
+            def send(alert: Any) -> Any:
                 is_delivered = machine.name not in self.mute
                 if is_delivered:
-                    self.mails.append((machine.name, text.split('\n')[0].partition('] ')[2]))
+                    subject = alert.text.partition(' [site ')[0]
+                    self.mails.append((machine.name, subject.partition('] ')[2]))
                 return lambda: is_delivered
             admin = Admin(rnd, CLUSTER, self.sim.masters, machine.address, name)
             admin.topology = label
