@@ -75,7 +75,7 @@ def test_each_test_is_sent_once_and_their_number_is_bounded() -> None:
     def begin() -> list[Callable[[], Delivery]]:
         number = len(results)
         results.append(Delivery('email', False, ''))
-        return [lambda: results[number]]
+        return [lambda: results[number], lambda: Delivery('command', True, '')]
     tests = RecentTests(begin)
     for number in [*range(MAX_TESTS)] * 2:
         tests.deliveries(b'%d' % number)
@@ -83,7 +83,7 @@ def test_each_test_is_sent_once_and_their_number_is_bounded() -> None:
         tests.deliveries(b'next')
     assert len(results) == MAX_TESTS
     results[1] = Delivery('email', True, 'refused')
-    assert tests.deliveries(b'1') == (results[1],)
+    assert tests.deliveries(b'1')[0] == results[1]
     tests.deliveries(b'next')
     tests.deliveries(b'0')              # it is running, and was kept
     assert len(results) == MAX_TESTS + 1

@@ -21,7 +21,7 @@ HARMLESS_ARGUMENTS = {
     'maintenance': 'S1', 'set primary': 'M1', 'kill': 'S1', 'add': 'all', 'drain': 'S1',
     'set rebuild-after': '1d', 'set check-every': '1d', 'set staging': 'false',
     'set blob-store': 'cluster', 'set bypass-slow': 'false'}
-QUERIES = 'print ', 'watch', 'top', 'log', 'inspect', 'may-stop', 'blobs check'
+QUERIES = 'print ', 'watch', 'top', 'log', 'inspect', 'may-stop', 'blobs check', 'test-alert'
 
 
 def conf(tmp_path, cluster, *admins, host='127.0.0.1'):

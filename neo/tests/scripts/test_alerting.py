@@ -1,7 +1,10 @@
 """Alerts reach people."""
 from argparse import Namespace
+from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
 from queue import SimpleQueue
+from string import Template
+from threading import Thread
 
 import pytest
 
@@ -10,6 +13,9 @@ from ...protocol.types import Delivery
 from ...scripts.daemon.alert_channels import (CAUSE, Failed, Sender, by_command, deliver,
                                               destination)
 from ..daemons import wait_for
+from ..needs import need_program
+from ..pages import DOCS
+from ..rehearsal.manual import Manual
 
 TEXT = 'test: WARNING: S2 is down\n\nNow: S2 is down\nStart S2 again.\n'
 
@@ -84,3 +90,30 @@ def test_only_working_channels_report_a_failing_one_and_only_once(tmp_path: Path
     wait_for(deliver([broken, working], Alert('notice\n', [], is_about_alerts=True)), 'the notice')
     assert broken.send('real\n').wait(20)
     assert (tmp_path / 'broken').read_text() == 'first\nreal\n'
+
+
+def test_the_command_of_the_manual() -> None:
+    need_program('curl')
+    yaml = pytest.importorskip('yaml')
+    received = []
+
+    class Chat(BaseHTTPRequestHandler):
+        def do_POST(self) -> None:
+            received.append(self.rfile.read(int(self.headers['Content-Length'])))
+            self.send_response(200 if len(received) == 1 else 403)
+            self.end_headers()
+    manual = Manual(lambda name: (DOCS.parent / name).read_text())
+    block = yaml.safe_load(manual.listing('alerts', 'Send alerts to a chat or pager', 'yaml'))
+    command = Template(block['environment']['NEO_ALERT_COMMAND']).substitute()  # as Docker does
+    assert 'https://chat.example.com/' in command
+    with HTTPServer(('127.0.0.1', 0), Chat) as chat:
+        url = '--noproxy 127.0.0.1 http://127.0.0.1:%d/' % chat.server_port
+        channel = by_command(command.replace('https://chat.example.com/', url))
+        Thread(target=chat.serve_forever).start()
+        try:
+            channel(TEXT)
+            with pytest.raises(Failed, match='403'):
+                channel(TEXT)
+        finally:
+            chat.shutdown()
+    assert received[0] == b'test: WARNING: S2 is down'
