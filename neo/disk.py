@@ -11,13 +11,14 @@ import errno
 import os
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
-from stat import S_ISLNK
+from stat import S_ISDIR, S_ISLNK
 
 from .platforms import IS_LINUX
 
 AnyPath = str | os.PathLike[str]
 ROOT = 0
 PR_SET_PDEATHSIG, PR_GET_PDEATHSIG = 1, 2
+UNSUPPORTED = errno.EINVAL, errno.ENOTSUP, errno.EOPNOTSUPP
 _libc = ctypes.CDLL(None)
 
 
@@ -26,9 +27,19 @@ def fsync_path(path: str) -> None:
     once its directory has been flushed."""
     descriptor = os.open(path, os.O_RDONLY)
     try:
-        os.fsync(descriptor)
+        fsync_descriptor(descriptor)
     finally:
         os.close(descriptor)
+
+
+def fsync_descriptor(descriptor: int) -> None:
+    """Some shares cannot flush a directory, and leave it to their server to keep the names.  Any
+    other error, and any error of a file, means that data may be lost."""
+    try:
+        os.fsync(descriptor)
+    except OSError as error:
+        if error.errno not in UNSUPPORTED or not S_ISDIR(os.fstat(descriptor).st_mode):
+            raise
 
 
 def replace_file(path: AnyPath, data: bytes) -> None:

@@ -17,8 +17,9 @@ from ..cluster.table.incomplete import ACCEPT, incomplete_in
 from ..cluster.table.timelines import REFRESHED
 from ..protocol.packets import DescribeSite, NextOid
 from ..protocol.types import Incomplete
+from ..variables import check_secret_file, cleaned, is_quoted
 from .config import boolean
-from .exception import NEOStorageError, RequestRefused
+from .exception import ClusterRefused, NEOStorageError, RequestRefused
 from .Storage import Storage
 from .uri import section
 
@@ -57,6 +58,8 @@ def options(environment: Mapping[str, str], keys: Mapping[str, str] = {}) -> dic
     for key, info in known.items():
         name = variable(key)
         text = environment.get(name, '').strip()
+        if key != 'name':               # a cluster's name may have quotes
+            text = cleaned(text)
         if key == 'wait' and re.fullmatch(r'[0-9.]+', plain(text)):
             logger.info('%s is ignored: a number is how long a storage node waits for its database'
                         ' server. For applications, set NEO_WAIT_TIMEOUT', name)
@@ -66,6 +69,8 @@ def options(environment: Mapping[str, str], keys: Mapping[str, str] = {}) -> dic
             text = defaults[key]
         if text:
             try:
+                if key.endswith('secret-file') and name != key:
+                    check_secret_file(text)
                 if key in MASTERS:
                     text = understood(with_master_port, text)
                 found[info.attribute] = info.datatype(text)
@@ -97,6 +102,15 @@ def check_has_site(storage: Storage, environment: Mapping[str, str]) -> None:
                               % (RELSTORAGE_READ_ONLY, FINISH_MOVE))
 
 
+def with_variables(refusal: str, cluster: str) -> str:
+    """Add the variables that may have caused the cluster's refusal."""
+    if 'secret' in refusal:
+        return refusal + '. Check NEO_SECRET_FILE: both sides need the same secret'
+    if is_quoted(cluster):
+        return refusal + '. NEO_CLUSTER has quotes, which count as part of the name: remove them'
+    return refusal
+
+
 def allows_staging(environment: Mapping[str, str], keys: Mapping[str, str]) -> bool:
     name = variable(ALLOW_STAGING)
     text = environment.get(name, '').strip()
@@ -125,13 +139,11 @@ class CheckedOnUse(Storage):
     unchecked_masters = ''
 
     def registerDB(self, wrapper: Any) -> None:
-        if self.unchecked_masters:
-            try:
-                check_not_staging(self, self.unchecked_masters)
-            except BaseException:
-                self.close()
-                raise
-            self.unchecked_masters = ''
+        try:
+            check_not_staging(self, self.unchecked_masters)
+        except BaseException:
+            self.close()
+            raise
         super().registerDB(wrapper)
 
 
@@ -144,7 +156,10 @@ class NEOStorageFromEnvironment(BaseConfig):
             unchecked = CheckedOnUse(**arguments)
             unchecked.unchecked_masters = arguments['master_nodes']
             return unchecked
-        storage = Storage(**arguments)
+        try:
+            storage = Storage(**arguments)
+        except ClusterRefused as error:
+            raise ClusterRefused(with_variables(str(error), arguments['name'])) from None
         try:
             if refuses_staging:
                 check_not_staging(storage, arguments['master_nodes'])

@@ -12,6 +12,7 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Histo
 from prometheus_client.metrics_core import Metric
 
 from ..cluster.addresses import parse
+from ..variables import unquoted
 from .Storage import all_statistics
 
 ADDRESS = '127.0.0.1:9997'
@@ -79,7 +80,7 @@ class Collector:
 
 def serve(event: object) -> None:
     """Serve the metrics of this process at $NEO_METRICS; this is a subscriber for Zope."""
-    address = os.environ.get('NEO_METRICS', ADDRESS)
+    address = unquoted(os.environ.get('NEO_METRICS', ADDRESS))
     REGISTRY.register(Collector())
     try:
         host, port = parse(address)

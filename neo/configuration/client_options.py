@@ -18,6 +18,7 @@ from ..own_version import __version__
 from ..runtime.network.host_addresses import LOOPBACK as LOOPBACK
 from ..runtime.network.host_addresses import reach_directly
 from ..runtime.security.protection import ProtectionError, protection
+from ..variables import is_quoted, value_of
 from . import option_sources as sources
 from .conf_syntax import DEFAULT, OtherHosts, UsageError
 from .option_sources import CREDENTIALS, TLS, Layer, Setting, Settings
@@ -58,7 +59,7 @@ def connection_settings(given: Namespace, where: str, own: Layer, *more: str) ->
     if given.file is not None:
         settings.add_compatible(read(given.file))
     _add_if_meant(settings, sources.environment(keys, settings.host.text), where, ENVIRONMENT)
-    file = os.environ.get('NEO_CTL_FILE') or control.default_conf() or CTL_FILE
+    file = value_of('NEO_CTL_FILE') or control.default_conf() or CTL_FILE
     if given.file is None and file != os.devnull and (os.path.lexists(file) or file != CTL_FILE):
         try:
             found = read(file)
@@ -168,9 +169,17 @@ def complete_client(given: Namespace, writes: bool) -> Settings:
                               'masters': with_master_port}
     for key in settings.keys() - own.keys():
         setattr(given, key.replace('-', '_'), settings.value(key, converters[key]))
+    _warn_of_quotes(settings)
     if writes and not given.check_config:
         _check_named(given, own, settings)
     return settings
+
+
+def _warn_of_quotes(settings: Settings) -> None:
+    cluster = settings.get('cluster')
+    if cluster and cluster.is_variable and is_quoted(cluster.text):
+        print('warning: NEO_CLUSTER has quotes, which count as part of the name. If the cluster'
+              ' has another name, remove them', file=sys.stderr)
 
 
 def _check_named(given: Namespace, own: Layer, settings: Settings) -> None:

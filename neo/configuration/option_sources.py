@@ -9,7 +9,9 @@ from typing import Any, NamedTuple
 
 from ..cluster.formatting import printable
 from ..cluster.quotes_and_comments import plain, question, understood
+from ..runtime.network.address_families import has_only_ipv6
 from ..storage.engine import adapter_of
+from ..variables import check_secret_file, cleaned, value_of
 from .conf_syntax import DEFAULT, UsageError, read_section
 
 HOSTNAME = '${hostname}'
@@ -26,6 +28,8 @@ COMMAND_LINE_ONLY = ('reset', 'yes', 'force', 'restore', 'full', 'future', 'lost
 MEANT = {'secret': SECRET, 'password': 'database-password-file',
          'database-password': 'database-password-file', 'mysql-password': 'database-password-file',
          'master-nodes': 'masters', 'cluster-name': 'cluster', 'address': 'admin'}
+# Quotes stay part of these, since data may have been saved under such a name.
+NAMES = 'cluster', 'name'
 # Kubernetes defines these for each service whose name begins with neo.
 INJECTED = re.compile(r'_(PORT|SERVICE_HOST)(_|$)')
 
@@ -87,6 +91,8 @@ class Settings(Layer):
             return None
         text, source, written = self[key]
         try:
+            if key == SECRET and self[key].is_variable:
+                check_secret_file(text)
             return convert(text) if written is None else understood(convert, text)
         except ValueError as error:
             raise UsageError('%s: %s' % (source, error))
@@ -110,6 +116,7 @@ class Settings(Layer):
         names = [setting.source for key, setting in self.items()
                  if setting.is_variable and setting.source not in message and (
                      re.search(r'--%s(?![\w-])' % key, message)
+                     or (key == SECRET and re.search('other side .*secret', message))
                      or (re.search('[/.:]', setting.text) and setting.text in message))]
         return message + (' (set by %s)' % ', '.join(names) if names else '')
 
@@ -124,7 +131,7 @@ def host_of(given: str | None) -> Setting:
     """Return the host name: that of --hostname, of NEO_HOSTNAME, or the system's."""
     if given is not None:
         host = Setting(given, 'command line')
-    elif os.environ.get('NEO_HOSTNAME', '').strip():
+    elif value_of('NEO_HOSTNAME'):
         host = Setting(plain(os.environ['NEO_HOSTNAME']), 'NEO_HOSTNAME')
     else:
         return Setting(socket.gethostname().partition('.')[0], 'this machine')
@@ -155,6 +162,13 @@ def unexpanded(settings: Layer) -> list[str]:
             hints.append('%s: %s is not expanded: did you mean %s?'
                          % (setting.source, found[0], HOSTNAME))
     return hints
+
+
+def without_ipv6(settings: Layer) -> list[str]:
+    """Return hints about addresses at which no other machine can reach this one."""
+    return ['%s: 0.0.0.0 is only for IPv4, and this network has only IPv6: write [::] instead'
+            % settings[key].source for key in ('bind', 'http')
+            if key in settings and settings[key].text.startswith('0.0.0.0') and has_only_ipv6()]
 
 
 def _password(key: str, text: str) -> tuple[int, int]:
@@ -204,6 +218,8 @@ def environment(keys: Iterable[str], hostname: str) -> Layer:
     found = {}
     for key in keys:
         text = os.environ.get(variable(key), '').strip()
+        if key not in NAMES:
+            text = cleaned(text)
         if '-----BEGIN ' in text:
             raise UsageError('%s contains a key or certificate: save that in a file, and set the'
                              ' variable to the path' % variable(key))

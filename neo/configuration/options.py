@@ -273,6 +273,8 @@ def settings_of(daemon, given, host):
         settings.add({key: found[key] for key in keys if key in found})
     settings.add_compatible(_for_daemon(sources.environment(keys, host.text), settings))
     settings.hints += sources.misspelled(keys, KEYS) + sources.unexpanded(settings)
+    settings.hints += sources.without_ipv6({key: setting for key, setting in settings.items()
+                                            if setting.written is not None})
     return section, settings
 
 

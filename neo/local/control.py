@@ -6,6 +6,7 @@ import struct
 from contextlib import closing
 from typing import Any
 
+from ..variables import value_of
 from .rendezvous import CONTAINER_DIRECTORY as CONTAINER_DIRECTORY
 from .rendezvous import address_of as address_of
 from .rendezvous import default_directory as default_directory
@@ -54,7 +55,7 @@ def default_conf() -> str | None:
 
 def directory_of(file: str | None) -> str | None:
     """Return the data directory, if a command with this -f option works on a neoserver."""
-    file = file or os.environ.get('NEO_CTL_FILE') or default_conf()
+    file = file or value_of('NEO_CTL_FILE') or default_conf()
     if file is None:
         return None
     directory, name = os.path.split(os.path.realpath(file))

@@ -1,9 +1,11 @@
 """Where a neoserver listens for commands, and the health check's quick way to ask it.
 
 That check starts a new Python every few seconds, and even `socket` and `json` would double what it
-costs.  So this module imports only what is built in."""
+costs.  So this module imports next to nothing."""
 import _socket
 import os
+
+from ..variables import value_of
 
 CONTAINER = 'NEO_CONTAINER'     # the image sets this variable
 CONTAINER_DIRECTORY = '/var/lib/neo'
@@ -14,11 +16,11 @@ PATIENCE = .5                   # seconds
 
 
 def is_container() -> bool:
-    return bool(os.environ.get(CONTAINER))
+    return bool(value_of(CONTAINER))
 
 
 def default_directory() -> str | None:
-    if directory := os.environ.get('NEO_DIR'):
+    if directory := value_of('NEO_DIR'):
         return directory
     return CONTAINER_DIRECTORY if is_container() else None
 

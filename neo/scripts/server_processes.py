@@ -2,6 +2,7 @@
 import io
 import logging
 import os
+import socket
 import sys
 from argparse import Namespace
 from collections.abc import Callable
@@ -16,7 +17,8 @@ from ..local import control
 from ..local.forked import Channel
 from ..own_version import __version__
 from ..runtime.daemon.loop import Loop
-from ..runtime.network.host_addresses import reach_directly
+from ..runtime.network.address_families import has_ipv6
+from ..runtime.network.host_addresses import Candidates, lookup, reach_directly
 from ..runtime.network.listening import ListenError, listen
 from ..runtime.security.protection import ProtectionError
 from ..runtime.system.logs import Log, report
@@ -95,6 +97,19 @@ def _check_ports(found: Settings) -> None:
             listener.close()
 
 
+def _check_family(found: Settings) -> None:
+    """Some platforms have IPv4 only for outgoing connections.  The lookup may be slow and needs a
+    thread, so the supervisor, which forks, leaves this to a child."""
+    def warn(candidates: Candidates, reason: str | None) -> None:
+        if {family for family, _ in candidates} == {socket.AF_INET6}:
+            report('neoserver: the name in NEO_ADVERTISE has only IPv6 addresses, but this server'
+                   ' listens only on IPv4: set NEO_BIND to [::]:%d' % port, logging.WARNING)
+
+    host, port = found.bind
+    if host == '0.0.0.0' and has_ipv6():
+        lookup((found.host, 0), warn)
+
+
 class LoggedOutput(io.StringIO):
     """Logs each line that a job prints."""
 
@@ -130,6 +145,7 @@ class Processes:
             metrics.listen(options, master, loop)
             notices.attach_to_master(master, loop, channel)
             master.links.outlasts_refusals = bool(self._settings.peers)
+            _check_family(self._settings)
         return int(run_daemon(MASTER, '', self._arguments(MASTER), neomaster.check,
                               neomaster.make, attach))
 

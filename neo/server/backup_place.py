@@ -1,5 +1,4 @@
 """The backup of a neoserver's site: whose it is, and how another cluster takes it over."""
-import os
 import time
 from collections.abc import Callable, Mapping
 from contextlib import closing, suppress
@@ -9,6 +8,7 @@ from ZODB.POSException import POSError
 
 from ..backup.access import Access, medium_at
 from ..backup.source.source import State
+from ..backup.store.checksums_and_encryption import read_key_file
 from ..backup.store.errors import BackupError
 from ..backup.store.timeline_record import ACCEPTED
 from ..cluster.ids import tid_at
@@ -16,6 +16,7 @@ from ..history.errors import MigrationError
 from ..protocol.types import RestoreEnd
 from ..restoring import places
 from ..restoring.recovery import NO_CLUSTER
+from ..variables import cleaned
 from .admission import STAGING
 from .right_to_write import Record, silence_left
 from .volume import Volume, is_unmounted_backup
@@ -57,8 +58,8 @@ class BackupPlace:
     def latest_cluster(self) -> str | None:
         """Return how the id of the cluster with the latest backup begins, or None if the place has
         no site."""
-        if self._key_file and not os.access(self._key_file, os.R_OK):
-            raise BackupError('cannot read the key %s' % self._key_file)
+        if self._key_file:
+            read_key_file(self._key_file)       # an empty place would not need it
         found = self.backups.latest_cluster()
         other = None if found else self.backups.other_layout()
         if other and self._volume.awaits_restore:
@@ -133,7 +134,8 @@ class BackupPlace:
 
 def endpoint_in(environment: Mapping[str, str]) -> str:
     """Return '' if only the AWS configuration knows it."""
-    endpoint = environment.get('AWS_ENDPOINT_URL_S3') or environment.get('AWS_ENDPOINT_URL', '')
+    endpoint = (cleaned(environment.get('AWS_ENDPOINT_URL_S3', ''))
+                or cleaned(environment.get('AWS_ENDPOINT_URL', '')))
     return endpoint.rstrip('/')
 
 

@@ -8,6 +8,7 @@ from contextlib import closing, contextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
 
+from ..backup.store.errors import NotEncrypted, WrongKey
 from ..cli.identity import applications_of, portrait
 from ..cli.job_pipe import ask
 from ..client.exception import NEOStorageError
@@ -60,6 +61,8 @@ GROWN = ('this cluster has other machines, whose copies a restore must not ignor
 DELETED = 'the earlier files were deleted, because the disk had no room to keep them'
 ELSEWHERE = ('this server has no backup. Run this command on the server that has it, or give all'
              ' servers the same bucket')
+NOT_ENCRYPTED = ('the backup in %s is not encrypted, and a server with NEO_ENCRYPTION_KEY reads'
+                 ' only encrypted ones. Restore it on a server without that variable')
 SEE_LOG = 'The log of the server says why. Remove that cause, and repeat this command'
 
 
@@ -117,6 +120,7 @@ class ServerRestore(RestoreDialog):
     def run(self) -> None:
         if self._all_volumes and (why := self._all_volumes.why_not_begin()):
             raise UsageError(why)
+        self._check_key()
         if not separate_clusters(self._backup.backups, self.show, self._options.dry_run,
                                  self._pause.held):
             return
@@ -145,6 +149,22 @@ class ServerRestore(RestoreDialog):
         self._server.ask(control.ADMIT)
         if self._all_volumes and (refusal := self._all_volumes.wait_admitting(START)):
             raise UsageError('the site is restored, but ' + refusal)
+
+    def _check_key(self) -> None:
+        """Do this before the wait for the previous writer, which takes up to a minute."""
+        source = self._options.source
+        try:
+            if source is None:
+                self._backup.latest_cluster()
+            else:
+                with self._backups.access.opened(source.rstrip('/')) as directory:
+                    directory.inspect()
+        except NotEncrypted:
+            raise UsageError(NOT_ENCRYPTED % (source or self._backup.place)) from None
+        except WrongKey:
+            raise
+        except FAILURES:                # the restore itself reports that
+            pass
 
     def _has_backup_returned(self) -> bool:
         """The server takes up to a minute to see files that were fetched for this restore."""

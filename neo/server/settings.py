@@ -18,9 +18,11 @@ from ..configuration.option_values import address, path, time_to_keep
 from ..configuration.options import ADMIN, JSON, MASTER, STORAGE, Option
 from ..local import control
 from ..local.control import TO_ADMIN, TO_PAGE, TO_STORAGE
+from ..runtime.network.address_families import has_only_ipv6
 from ..runtime.network.host_addresses import Address
 from ..runtime.security.protection import protection
 from ..runtime.security.tls import ONLY
+from ..variables import is_quoted, value_of
 from . import volume
 from .volume import CONTAINER_BACKUP
 
@@ -33,6 +35,11 @@ CACHE_KIB = 8192
 # These describe a single daemon, so neoserver cannot pass them on to all three.
 OF_ONE_NODE = ('name', 'database', 'database-password-file', 'adapter', 'engine', 'state',
                'autostart', 'replicas', 'logfile')
+QUOTED_PATH = ('%s has quotes, and a directory with those quotes in its name exists, so it stays in'
+               ' use: %s. Before you remove them, stop the server, and move that directory')
+QUOTED_NAME = ('NEO_CLUSTER has quotes, so the name of the cluster includes them: %s. An existing'
+               ' site keeps that name, and its applications need the same value. For a new site,'
+               ' remove the quotes, and start with an empty volume')
 
 
 def backup_place(text: str) -> str:
@@ -181,7 +188,7 @@ class Settings:
             return {'bind': readable(self.bound(TO_STORAGE)),
                     'database': 'file:%s?cache_size=-%d' % (path, CACHE_KIB)}
         values = {'bind': readable(self.bound(TO_ADMIN)), 'http': readable(self.http)}
-        if self.backup and not os.environ.get('NEO_BACKUP_MAX_AGE'):
+        if self.backup and not value_of('NEO_BACKUP_MAX_AGE'):
             values['backup-max-age'] = BACKUP_MAX_AGE
         return values
 
@@ -198,12 +205,42 @@ def read(given: Namespace) -> tuple[Settings, list[str]]:
     hints = found.hints + sources.misspelled({*KEYS, *daemons.KEYS}, ['ctl-file', 'container'])
     settings = _complete({option.key: found.value(option.key, option.convert)
                           for option in OPTIONS})
+    hints += _about_quotes(found, settings)
+    hints += sources.without_ipv6(found)
     for key in set(KEYS) - {'dir'}:
         os.environ.pop(sources.variable(key), None)
     for daemon in MASTER, STORAGE, ADMIN:
         options = daemons.read(daemon, '', settings.arguments(daemon))
         protection(options.ca, options.cert, options.key, options.secret_file, options.tls or ONLY)
     return settings, hints
+
+
+def _about_quotes(found: sources.Settings, settings: Settings) -> list[str]:
+    """Return warnings about the quotes that a site keeps.  A new site does not get any."""
+    quoted = {key for key, setting in found.items()
+              if setting.is_variable and is_quoted(setting.text)}
+    hints = [QUOTED_PATH % (found[key].source, os.path.abspath(found[key].text))
+             for key in ('dir', 'backup') if key in quoted]
+    if 'cluster' in quoted:
+        if _is_surely_new(settings):
+            raise UsageError('NEO_CLUSTER has quotes, which would become part of the name of this'
+                             ' new site: remove them')
+        hints.append(QUOTED_NAME % settings.cluster)
+    return hints
+
+
+def _is_surely_new(settings: Settings) -> bool:
+    """An empty volume may also be about to join other servers, or to get a site from its backup."""
+    if not settings.is_alone or Path(settings.directory, control.CONF).exists():
+        return False
+    if volume.Volume(settings.directory).has_database:
+        return False
+    if settings.backup is None:
+        return True
+    try:
+        return set(os.listdir(settings.backup.place)) <= set(volume.OF_FILE_SYSTEMS)
+    except OSError:                     # a bucket, or a disk that is missing
+        return False
 
 
 def _complete(values: dict[str, Any]) -> Settings:
@@ -231,7 +268,7 @@ def _complete(values: dict[str, Any]) -> Settings:
 
 def _addresses(bind: str | None, advertise: str | None) -> tuple[Address, str]:
     """Return the address on which the master listens, and the host that others connect to."""
-    bound, port = parse(bind or ('0.0.0.0' if advertise else '127.0.0.1'), 0)
+    bound, port = parse(bind or _default_bind(advertise), 0)
     if not port and not control.is_container():
         raise UsageError('outside a container, each site needs a port of its own: give it with'
                          ' --bind, such as 127.0.0.1:10100')
@@ -251,6 +288,15 @@ def _addresses(bind: str | None, advertise: str | None) -> tuple[Address, str]:
     if is_loopback(host) and not bind:
         bound = host
     return (bound, port), host
+
+
+def _default_bind(advertise: str | None) -> str:
+    """Where IPv4 works, IPv6 stays closed: a firewall may cover only one of them."""
+    if not advertise:
+        return '127.0.0.1'
+    if advertise.startswith('[') or has_only_ipv6():
+        return '[::]'
+    return '0.0.0.0'
 
 
 def _masters(text: str | None, own: Address) -> tuple[Address, ...]:
@@ -276,6 +322,9 @@ def _backup(values: dict[str, Any], directory: str) -> Backup | None:
         raise UsageError('the backup %s and the data directory %s overlap, so they would be lost'
                          ' together: choose another place' % (place, directory))
     if key_file and _is_within(os.path.realpath(key_file), os.path.realpath(directory)):
+        if not os.path.exists(key_file):        # the key itself looks like a relative path
+            raise UsageError('NEO_ENCRYPTION_KEY: there is no such file. Give the path of the key'
+                             ' file, not the key')
         raise UsageError('the key of the backup is in the data directory, and would be lost with'
                          ' it: keep it elsewhere, such as in a secret')
     return Backup(place, values['keep'] or KEEP, key_file)

@@ -20,6 +20,7 @@ from ..local.forked import Main
 from ..local.keeper import ALL_STOP, how
 from ..local.schedule import next_run
 from ..protocol.types import ServerOrder
+from ..variables import value_of
 from .admission import ADMITTED, Admission, with_file
 from .group import Group
 from .notices import encoded
@@ -334,7 +335,7 @@ class Supervisor:
             return [with_file(text, self._neoctl) for text in self._group.standing.problems]
         found = [self._why_failing(node) for node in self._nodes if node.is_failing(self._now)]
         found += self._group.standing.problems
-        has_own_schedule = not self._settings.backup and os.environ.get('NEO_BACKUP_MAX_AGE')
+        has_own_schedule = not self._settings.backup and value_of('NEO_BACKUP_MAX_AGE')
         if not has_own_schedule:
             found.append(self._admission.problem())
         if self._pausing:

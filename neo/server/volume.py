@@ -144,8 +144,8 @@ class Volume:
         with suppress(EngineError):             # the storage reports that, and the server stays up
             found = engine.check('SQLite', str(self.path / DATABASE))
         if found not in (None, cluster):
-            raise UsageError('%s has the data of cluster %s, not of %s: correct the name'
-                             % (self.path, found, cluster))
+            raise UsageError('%s has the data of cluster %s, not of %s: correct the name in'
+                             ' NEO_CLUSTER or --cluster' % (self.path, found, cluster))
 
     def write_conf(self, text: str) -> None:
         """This must also work on a full disk."""

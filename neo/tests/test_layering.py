@@ -18,7 +18,7 @@ ROOT = Path(__file__).parents[1]                    # of the package
 
 # Each floor may import itself and what is listed.  The longest matching name decides.
 BASE = {'neo.protocol', 'neo.cluster'}
-FILES = {'neo.disk', 'neo.saved_files', 'neo.platforms'}
+FILES = {'neo.disk', 'neo.saved_files', 'neo.platforms', 'neo.variables'}
 ENGINE_BASE = BASE | FILES | {'neo.storage.engine'}
 ROLES = {'neo.master', 'neo.storage', 'neo.client', 'neo.admin', 'neo.ctl'}
 ALL = BASE | ROLES | {'neo', 'neo.runtime', 'neo.simulation', 'neo.scripts', 'neo.tests',
@@ -31,12 +31,14 @@ MAY_IMPORT = {
     'neo.platforms': set(),
     'neo.disk': {'neo.platforms'},
     'neo.saved_files': set(),
+    'neo.variables': set(),
     'neo.protocol': {'neo.protocol'},
     'neo.cluster': BASE,
     'neo.master': BASE | {'neo.master'},
     'neo.storage': BASE | {'neo.storage'},
     'neo.storage.engine': ENGINE_BASE,
-    'neo.client': BASE | {'neo.client', 'neo.runtime', 'neo.disk', 'neo.platforms'},
+    'neo.client': BASE | {'neo.client', 'neo.runtime', 'neo.disk', 'neo.platforms',
+                          'neo.variables'},
     'neo.admin': BASE | {'neo.admin'},
     'neo.ctl': BASE | {'neo.ctl'},
     'neo.runtime': BASE | ROLES | {'neo.runtime', *FILES},
@@ -49,7 +51,7 @@ MAY_IMPORT = {
     'neo.copying': BASE | {'neo.client', 'neo.jobs', 'neo.cli', 'neo.history', 'neo.backup',
                            'neo.copying', 'neo.disk', 'neo.inspection'},
     'neo.standby': BASE | {'neo.client', 'neo.history', 'neo.runtime', 'neo.standby', 'neo.disk'},
-    'neo.local': BASE | {'neo.runtime', 'neo.local', 'neo.disk'},
+    'neo.local': BASE | {'neo.runtime', 'neo.local', 'neo.disk', 'neo.variables'},
     'neo.configuration': LIBRARY - {'neo.setup', 'neo.commands', 'neo.copying', 'neo.restoring'},
     'neo.commands': LIBRARY - {'neo.setup', 'neo.copying', 'neo.restoring'},
     'neo.restoring': LIBRARY - {'neo.setup', 'neo.local'},

@@ -5,7 +5,7 @@ import re
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 
-from ...disk import fsync_path
+from ...disk import fsync_descriptor, fsync_path
 
 FEW = 16                        # paths that are flushed one by one
 SYNCED_AS_A_WHOLE = 'ext4', 'xfs', 'btrfs', 'f2fs', 'tmpfs', 'overlay'
@@ -28,7 +28,7 @@ def fsync_paths(paths: list[str]) -> None:
         elif ctypes.CDLL(None, use_errno=True).syncfs(descriptor):
             code = ctypes.get_errno()
             raise OSError(code, os.strerror(code), paths[0])
-        os.fsync(descriptor)
+        fsync_descriptor(descriptor)
     finally:
         os.close(descriptor)
 

@@ -3,7 +3,7 @@ import hmac
 from hashlib import blake2b, sha256
 
 from ...saved_files import normalized
-from .errors import BackupError
+from .errors import KEY_SETTING, BackupError, WrongKey
 
 SHORTEST_KEY = 32               # bytes
 LONGEST_KEY = 4096
@@ -90,8 +90,12 @@ def read_key(path: str) -> bytes:
 
 
 def read_key_file(path: str) -> bytes:
-    with open(path, 'rb') as file:
-        key = file.read(LONGEST_KEY + 1)
+    try:
+        with open(path, 'rb') as file:
+            key = file.read(LONGEST_KEY + 1)
+    except OSError as error:            # the path is not shown: it may be the key itself
+        raise WrongKey('cannot read the key: %s. %s must give the path of the key file, not the key'
+                       % (error.strerror, KEY_SETTING)) from None
     if len(key) > LONGEST_KEY or len(key.strip()) < SHORTEST_KEY:
         raise BackupError('%s is not a key: it needs %d to %d random characters. Make one with'
                           ' `openssl rand -hex 32`' % (path, SHORTEST_KEY, LONGEST_KEY))

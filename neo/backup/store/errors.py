@@ -14,6 +14,7 @@ REPLACE_RECORD = FIND_COPY + (
     ' it, `neoctl pack --no-gc` removes the corrupt revision, and permanently all history of all'
     ' objects')
 ACCEPT_LOSS = 'To continue without that data instead, back up once with --lost-blobs'
+KEY_SETTING = 'NEO_ENCRYPTION_KEY or --encryption-key'
 
 
 def lost_record_advice(tid: int) -> str:
@@ -31,6 +32,14 @@ class BackupError(MigrationError):
 
 class Busy(BackupError):
     """Another process is the writer."""
+
+
+class WrongKey(BackupError):
+    """The key is missing, unreadable, or not that of the backup."""
+
+
+class NotEncrypted(WrongKey):
+    """A key was given for a backup that has none."""
 
 
 class Damaged(BackupError):

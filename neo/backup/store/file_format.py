@@ -26,7 +26,7 @@ from ..medium.local import as_medium
 from .checksums_and_encryption import TAG, Seal, seal_of
 from .contents import Additions, Contents, NewContent
 from .entries import CHUNK, LOST, REMOVED, STARTS, STORED_BLOB, Entry
-from .errors import BackupError, Damaged
+from .errors import KEY_SETTING, BackupError, Damaged, NotEncrypted, WrongKey
 from .workers import Workers
 
 MAGIC = b'NEO backup\n'
@@ -574,13 +574,14 @@ def _read_header(head: bytes, name: Name, key: bytes | None) -> tuple[Seal, int]
         raise BackupError('%s was written by a later release (format %d): upgrade neobackup'
                           % (name, version))
     if encrypted and key is None:
-        raise BackupError('the backup is encrypted: specify its key with --encryption-key')
+        raise WrongKey('the backup is encrypted: specify its key with ' + KEY_SETTING)
     if not encrypted and key is not None:
-        raise BackupError('%s is not encrypted: omit --encryption-key, or use a new directory'
-                          % (name,))
+        raise NotEncrypted('%s is not encrypted, but %s gives a key. Remove that setting, or begin'
+                           ' an encrypted backup in an empty place' % (name, KEY_SETTING))
     seal = seal_of(salt, key, version)
     if seal.key_check != key_check:
-        raise BackupError('%s was encrypted with a different key' % (name,))
+        raise WrongKey('%s was encrypted with a different key. Specify that key with %s. A new key'
+                       ' needs a new backup, in an empty place' % (name, KEY_SETTING))
     return seal, version
 
 

@@ -2,13 +2,15 @@
 from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path
+from typing import Any
 
 import pytest
 import ZODB
 import ZODB.config
 from ZConfig import ConfigurationError
+from ZODB.utils import z64
 
-from neo.client.exception import NEOStorageError
+from neo.client.exception import NEOStorageError, StorageClosed
 from neo.scripts import neomigrate
 
 from ..daemons import Cluster
@@ -29,6 +31,11 @@ def start(*keys: str) -> None:
 
 def keys_of(cluster: Cluster) -> str:
     return 'master_nodes %s\nname %s\n' % (cluster.masters, cluster.name)
+
+
+def without_wait(keys: str) -> Any:
+    section = '<NEOStorageFromEnvironment>\n%swait no\n</NEOStorageFromEnvironment>' % keys
+    return ZODB.config.storageFromString('%import neo.client\n' + section)
 
 
 @pytest.fixture
@@ -73,9 +80,26 @@ def test_each_database_is_checked(staging: Cluster) -> None:
 def test_a_storage_without_wait_opens_without_its_cluster() -> None:
     with Cluster() as cluster:
         keys = keys_of(cluster)
-    section = '<NEOStorageFromEnvironment>\n%swait no\n</NEOStorageFromEnvironment>' % keys
-    with closing(ZODB.config.storageFromString('%import neo.client\n' + section)) as storage:
+    with closing(without_wait(keys)) as storage:
         assert not storage.isReadOnly()
+
+
+def test_a_refused_storage_without_wait_is_closed(staging: Cluster) -> None:
+    storage = without_wait(keys_of(staging))
+    with pytest.raises(NEOStorageError, match=REFUSAL):
+        ZODB.DB(storage)
+    with pytest.raises(StorageClosed):
+        storage.load(z64)
+
+
+def test_a_database_without_wait_sees_other_commits() -> None:
+    with (Cluster() as cluster, closing(ZODB.DB(without_wait(keys_of(cluster)))) as reader,
+          closing(ZODB.DB(cluster.client())) as writer):
+        for number in range(2):
+            with writer.transaction() as connection:
+                connection.root()['number'] = number
+            with reader.transaction() as connection:
+                assert connection.root()['number'] == number
 
 
 def test_an_invalid_value_is_named(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -16,6 +16,7 @@ from ...client.blobs.bucket.names import CONDEMNED, Reference
 from ...client.blobs.bucket.prefix import BucketClient
 from ...client.exception import BrokenData, BucketRefused, BucketUnavailable, MissingObject
 from ...protocol.limits import MiB
+from ...protocol.types import Bucket
 from .. import bucket_faults as faults
 from ..bucket_faults import Exchange, FaultyStore
 from ..buckets import STORES, new_prefix, running
@@ -300,11 +301,56 @@ def test_only_a_large_body_waits_for_the_store(client: Client, store: FaultyStor
                                                 ('AWS_CA_BUNDLE', 'https:', 'AWS_CA_BUNDLE')])
 def test_a_bad_setting_is_not_an_outage(client: Client, monkeypatch: pytest.MonkeyPatch,
                                         name: str, scheme: str, said: str) -> None:
-    monkeypatch.setenv(name, value := 'hunter2\n')
+    monkeypatch.setenv(name, value := 'hunter2\nmore')
     endpoint = client.bucket.endpoint.replace('http:', scheme)
     with pytest.raises(BucketRefused, match=said) as caught:
         BucketClient(client.bucket._replace(endpoint=endpoint)).put('key', b'')
-    assert value.strip() not in ''.join(format_exception(caught.value))
+    assert value.split()[0] not in ''.join(format_exception(caught.value))
+
+
+def put_with(store: FaultyStore) -> str:
+    """Write with the endpoint of the environment.  Return the request's signature."""
+    requests: list[Exchange] = []
+    store.inject(requests.append, 'PUT')
+    with closing(BucketClient(Bucket(bytes(8), 'neo', os.urandom(8).hex(), ''))) as client:
+        client.put('key', b'')
+    return str(requests[0].headers['authorization'])
+
+
+@pytest.mark.parametrize('name, form', [
+    *[(name, '%s\n') for name in ('ACCESS_KEY_ID', 'SECRET_ACCESS_KEY', 'DEFAULT_REGION')],
+    ('ENDPOINT_URL', '%s\r\n'), ('ENDPOINT_URL', '"%s"'), ('DEFAULT_REGION', "'%s'"),
+    *[(name, '%s') for name in ('PROFILE', 'CA_BUNDLE', 'SESSION_TOKEN', 'ENDPOINT_URL_S3')],
+    ('PROFILE', '"%s"'), ('SESSION_TOKEN', '%s\n')])
+def test_a_variable_is_cleaned(store: FaultyStore, monkeypatch: pytest.MonkeyPatch, name: str,
+                               form: str) -> None:
+    monkeypatch.setenv('AWS_ENDPOINT_URL', store.endpoint)
+    monkeypatch.setenv('AWS_' + name, form % os.environ.get('AWS_' + name, ''))
+    assert '/us-east-1/' in put_with(store)
+
+
+@pytest.mark.parametrize('name', ['AWS_ACCESS_KEY_ID', 'AWS_SECRET_ACCESS_KEY'])
+@pytest.mark.parametrize('form, cause', [('"%s"', 'quotes'), ('%s\nmore', 'a line break')])
+def test_a_spoiled_key_is_named(store: FaultyStore, monkeypatch: pytest.MonkeyPatch, name: str,
+                                form: str, cause: str) -> None:
+    monkeypatch.setenv('AWS_ENDPOINT_URL', store.endpoint)
+    secret = os.environ['AWS_SECRET_ACCESS_KEY']
+    monkeypatch.setenv(name, form % os.environ[name])
+    with pytest.raises(BucketRefused, match='%s has %s' % (name, cause)) as caught:
+        put_with(store)
+    assert secret not in ''.join(format_exception(caught.value))
+
+
+@pytest.mark.parametrize('default, in_file, used', [
+    ('', '', 'eu-west-1'), ('us-east-1', '', 'us-east-1'), ('', 'region = us-east-1', 'us-east-1')])
+def test_aws_region_comes_last(store: FaultyStore, monkeypatch: pytest.MonkeyPatch, tmp_path: Path,
+                               default: str, in_file: str, used: str) -> None:
+    (tmp_path / 'config').write_text('[default]\n' + in_file)
+    variables = {'CONFIG_FILE': tmp_path / 'config', 'ENDPOINT_URL': store.endpoint,
+                 'DEFAULT_REGION': default, 'REGION': 'eu-west-1'}
+    for name, value in variables.items():
+        monkeypatch.setenv('AWS_' + name, str(value))
+    assert '/%s/' % used in put_with(store)
 
 
 def test_listings_are_paged_and_deletions_are_checked(client: Client, store: FaultyStore) -> None:

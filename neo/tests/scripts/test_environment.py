@@ -52,6 +52,7 @@ def rows(output: str) -> dict[str, tuple[str, str]]:
 def test_every_key_means_the_same_as_a_variable(daemon: str,
                                                 monkeypatch: pytest.MonkeyPatch) -> None:
     texts = dict(re.findall(r'(?m)^([\w-]+) = (.*)', commented_in()))
+    texts['secret-file'] = 'h.secret'   # as a variable, it has to exist
     Path('all.conf').write_text('[%s]\n' % daemon[3:] + ''.join(
         '%s = %s\n' % (it.key, texts[it.key]) for it in options_of(daemon) if it.in_file))
     from_file = parsed(daemon, '-f all.conf')
@@ -119,7 +120,7 @@ def test_hints(typed: str, hint: str, export: Export, capsys: Capture) -> None:
     (neoadmin.main, '', 'NEO_SMTP=h', '(set by NEO_SMTP)'),
     (neoadmin.main, '', 'NEO_KEY="-----BEGIN hush"', 'NEO_KEY contains a key or certificate'),
     (neoctl.main, '', 'NEO_ADMIN=h:x', "NEO_ADMIN: 'h:x' is not an address"),
-    (neoctl.main, '', 'NEO_SECRET_FILE=no.such', '(set by NEO_SECRET_FILE)'),
+    (neoctl.main, '', 'NEO_SECRET_FILE=no.such', 'NEO_SECRET_FILE: cannot open the file'),
     (neoctl.main, '', 'NEO_CTL_FILE=no.such', 'no.such: No such file'),
     (neobackup.main, 'd', 'NEO_MASTERS=h:x', "NEO_MASTERS: 'h:x' is not an address"),
     (neobackup.main, 'd -m h:1', 'NEO_KEEP=2m', "NEO_KEEP: '2m' is not a period"),

@@ -44,10 +44,43 @@ def test_it_listens_beyond_loopback_only_with_a_name_and_protection(read):
     ({'KEEP': '5'}, 'NEO_KEEP'),
     ({'BACKUP': 's3://backups/site'}, 'set NEO_ENCRYPTION_KEY'),
     ({'BACKUP': 'TMP/volume/backup'}, 'lost together'),
-    ({'BACKUP': 'TMP/backup', 'ENCRYPTION_KEY': 'TMP/volume/key'}, 'would be lost with it')])
+    ({'BACKUP': 'TMP/backup', 'ENCRYPTION_KEY': 'TMP/volume/key'}, 'not the key'),
+    ({'DIR': 'TMP', 'BACKUP': '/srv', 'ENCRYPTION_KEY': 'TMP/secret'}, 'would be lost with it')])
 def test_a_wrong_setting_is_refused(read, variables, text):
     with pytest.raises(UsageError, match=text):
         read(**variables)
+
+
+@pytest.mark.parametrize('file, variables', [
+    ('volume/neoserver.conf', {}), ('volume/storage.sqlite', {}),
+    ('backup/file', {'BACKUP': 'TMP/backup'}), ('other/file', {'BACKUP': 'TMP/missing'}),
+    ('other/file', {'MASTERS': '127.0.0.1 127.0.0.2 127.0.0.3'})])
+def test_quotes_stay_in_the_name_of_what_may_be_a_site(read, tmp_path, file, variables):
+    (tmp_path / file).parent.mkdir()
+    (tmp_path / file).write_text('data')
+    assert read(CLUSTER='"main"', **variables).cluster == '"main"'
+
+
+@pytest.mark.parametrize('backup', ['', 'TMP/backup'])
+def test_a_new_site_gets_no_quotes(read, tmp_path, backup):
+    (tmp_path / 'backup' / 'lost+found').mkdir(parents=True)
+    with pytest.raises(UsageError, match='NEO_CLUSTER has quotes'):
+        read(CLUSTER='"main"', BACKUP=backup)
+
+
+def test_only_variables_that_keep_quotes_get_a_warning(monkeypatch, tmp_path):
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / '"data"').mkdir()
+    (tmp_path / '"data"' / 'neoserver.conf').touch()
+    for name, value in {'CONTAINER': 'yes', 'DIR': '"data"', 'BACKUP': '"saved"'}.items():
+        monkeypatch.setenv('NEO_' + name, value)
+    found, hints = settings.read(parser().parse_args(['--cluster', '"main"']))
+    assert (found.directory, found.backup.place) == (str(tmp_path / '"data"'),
+                                                     str(tmp_path / 'saved'))
+    assert [hint.split()[0] for hint in hints] == ['NEO_DIR']
+    monkeypatch.setenv('NEO_CLUSTER', '"main"')
+    _, hints = settings.read(parser().parse_args([]))
+    assert [hint.split()[0] for hint in hints] == ['NEO_DIR', 'NEO_CLUSTER']
 
 
 def test_the_directory_must_be_empty_or_its_own(tmp_path):

@@ -2,6 +2,7 @@
 
 Of boto3, this needs only botocore, which is imported when a bucket is used.  The rest would take
 2 MB in each process."""
+import os
 import random
 import time
 from base64 import b64encode
@@ -20,6 +21,7 @@ from weakref import WeakKeyDictionary
 
 from ....runtime.system import clock
 from ...exception import BucketRefused, BucketUnavailable, MissingObject, NEOStorageError
+from .aws_variables import clean_variables, variables_note
 from .content import SENT_AT_ONCE
 from .fencing import Fence, without_signature
 from .outages import Outages
@@ -53,7 +55,8 @@ RENEW = 'Renew the AWS credentials of this process'
 ADVICE = {
     **dict.fromkeys(OF_CREDENTIALS, 'Correct the AWS credentials of this process'),
     'AccessDenied': 'Check the AWS credentials of this process, and allow them this operation',
-    'AuthorizationHeaderMalformed': 'Check the region in the AWS settings of this process',
+    'AuthorizationHeaderMalformed': 'Check the region in the AWS settings of this process:'
+                                    ' AWS_DEFAULT_REGION, its profile, or else AWS_REGION',
     'NoSuchBucket': 'Check the bucket name and the endpoint, or create the bucket'}
 OF_A_LOST_STORE = {'NoSuchBucket', 'AllAccessDisabled', 'AccountProblem', 'InvalidAccessKeyId'}
 BAD_BUNDLE = 'No such file', 'Permission denied', '[X509'               # in a TLS error
@@ -85,6 +88,7 @@ class S3:
         if find_spec('boto3') is None:
             raise BucketRefused('buckets need boto3: install neo-zodb[s3]')
         from botocore.session import Session
+        clean_variables()
         self._new_session, self._profile = Session, profile
         self._endpoint, self.timeout, self._counters = endpoint, timeout, counters
         self._clients: dict[float, Any] = {}    # by their timeout; `setdefault` needs no lock
@@ -127,6 +131,8 @@ class S3:
         from .shortcut import Shortcut
         try:
             session, endpoint = self._session()
+            if not session.get_config_variable('region'):       # other SDKs read this variable
+                session.set_config_variable('region', os.environ.get('AWS_REGION'))
             loader = _shared_loader(session.get_config_variable('data_path'))
             session.register_component('data_loader', loader)
             parsers = session.get_component('response_parser_factory')
@@ -140,7 +146,8 @@ class S3:
                     response_checksum_validation='when_required',
                     s3={'payload_signing_enabled': False}))
         except ValueError as error:
-            raise BucketRefused('the S3 settings are invalid: %s' % error) from error
+            raise BucketRefused('the S3 settings are invalid: %s%s'
+                                % (error, variables_note())) from error
         require_progress(client)
         self._used_endpoint = client.meta.endpoint_url
         client.meta.events.register('before-call.s3.DeleteObjects', _add_md5)
@@ -207,7 +214,8 @@ class S3:
                 if 'Invalid header value' in str(error):        # it quotes the credentials
                     self.close()
                     raise BucketRefused('%s: the AWS credentials or the region contain a line'
-                                        ' break: remove it' % url) from None
+                                        ' break%s' % (url, variables_note() or ': remove it')
+                                        ) from None
                 translated = self._translated(url, error)
                 if translated is error and not isinstance(error, BucketUnavailable):
                     raise
@@ -215,6 +223,8 @@ class S3:
                     if _may_need_other_credentials(error):
                         translated.args = (str(translated) + self._profile_note
                                            + _endpoint_note(self._used_endpoint, url),)
+                    if isinstance(translated, Refused):
+                        translated.args = (str(translated) + variables_note(),)
                     if isinstance(translated, Refused) and translated.code in OF_A_LOST_STORE:
                         translated.args = (str(translated) + self.if_gone,)
                     raise translated from error

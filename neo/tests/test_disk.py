@@ -1,0 +1,25 @@
+"""Which errors of a sync count.  /proc answers with EINVAL, as some shares do."""
+import os
+from pathlib import Path
+
+import pytest
+
+from ..disk import fsync_descriptor, fsync_path
+from ..platforms import IS_LINUX
+
+pytestmark = pytest.mark.skipif(not IS_LINUX, reason='needs /proc')
+
+
+def test_only_a_directory_may_lack_a_sync() -> None:
+    fsync_path('/proc/self')
+    with pytest.raises(OSError, match='Invalid argument'):
+        fsync_path('/proc/self/status')
+
+
+def test_other_errors_of_a_directory_count(tmp_path: Path) -> None:
+    descriptor = os.open(tmp_path, os.O_PATH)
+    try:
+        with pytest.raises(OSError, match='Bad file descriptor'):
+            fsync_descriptor(descriptor)
+    finally:
+        os.close(descriptor)
