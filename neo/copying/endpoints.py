@@ -153,6 +153,14 @@ class Target(ABC):
         """Return whether an earlier run is known to have left the copy unverified."""
         return False
 
+    def ends_with_import(self) -> bool:
+        """Return whether its last transaction is known to be copied, and not an application's."""
+        return False
+
+    def may_pack_copy(self) -> bool:
+        """Return whether its policies do not wait until an application has used the copy."""
+        return False
+
     # -- writing ----------------------------------------------------------------------------------
     def check(self) -> None:
         """Refuse now what would otherwise fail after the transfer."""
@@ -255,6 +263,13 @@ class Source(ABC):
     def writers(self) -> str:
         """Return who is known to be able to commit, and what to do about it, or ''."""
         return ''
+
+    def unseen_writers(self) -> str:
+        """Return a warning if `writers` cannot see all who may be able to commit, or ''."""
+        return ''
+
+    def warn(self, text: str) -> None:
+        self._console.notify(text)
 
     def branch_points(self) -> int:
         """Return how many truncations and forced starts it remembers."""

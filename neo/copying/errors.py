@@ -4,8 +4,14 @@ from contextlib import contextmanager
 
 from ..history.errors import Interrupted, MigrationError, reason
 
+RESTARTS = 5                    # after errors that a pack of the source has caused
 WAY_IN = ('If its site still works, name the file itself as the source, and use --no-history: see'
           ' "A damaged Data.fs" in docs/migration.md')
+
+
+def retry_notice(error: Exception) -> str:
+    """Return the line for a failure after which the command itself repeats the step."""
+    return 'trying again: ' + (error.event if isinstance(error, SourcePacked) else reason(error))
 
 
 class Differ(MigrationError):
@@ -18,6 +24,7 @@ class SourcePacked(MigrationError):
 
     def __init__(self, event: str) -> None:
         super().__init__('%s. Run the same command again' % event)
+        self.event = event
 
 
 class DamagedSource(MigrationError):

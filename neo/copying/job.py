@@ -1,5 +1,5 @@
 """The steps of every copy, whatever its source, its target and its mode.  A refused copy changes
-nothing, and a target loses its mark only after it was verified (docs/design/migration.md)."""
+no data, and a target loses its mark only after it was verified (docs/design/migration.md)."""
 import logging
 import time
 from collections.abc import Iterator
@@ -19,6 +19,7 @@ from .kinds import transfer_between
 from .plan import Verification
 from .report import Preview, Report
 from .staging import Staging, check_direction
+from .stale_copies import is_stale
 from .transfers.base import Transfer
 from .transfers.following import Following
 from .transfers.history import HistoryCopy
@@ -27,7 +28,7 @@ from .transfers.witness import Misread, Witness
 
 
 class Job:
-    """The source is open.  The target is opened only after the source has been surveyed."""
+    """The source is open.  A target is created only after the source has been surveyed."""
 
     _target: Target             # during an attempt
 
@@ -60,6 +61,11 @@ class Job:
     def _attempt(self, opened: ExitStack) -> Report | Preview:
         source = self._source
         spool = opened.enter_context(TemporaryDirectory(prefix=self._console.program + '-'))
+        if self._plan.hands_over and self._destination.is_cluster:
+            # The survey may fail, or be interrupted, and a backend must not start after that.
+            with closing(self._destination.open(spool)) as cluster:
+                check_has_history(source, cluster)
+                self._close_stale_copy(cluster)
         source.survey(spool, self._destination)
         target = self._target = self._open_target(spool, opened)
         opened.enter_context(source.admitting(target))
@@ -112,9 +118,19 @@ class Job:
         if self._plan.history:
             check_has_history(source, target)
         target.check()
+        self._close_stale_copy(target)
         if self._plan.hands_over:
-            self._source.writers()      # an older release cannot tell: fail before the copy
+            obstacle = source.writers()         # an older release cannot tell: fail before the copy
+            if obstacle and self._plan.follow:  # otherwise, this shows only when the site is down
+                self._console.notify('before you switch: ' + obstacle)
         self._warn()
+
+    def _close_stale_copy(self, target: Target) -> None:
+        """Mark a finished copy as soon as it is known to lack commits, whatever this run does."""
+        if not (self._is_migration and target.is_cluster) or self._plan.refresh:
+            return
+        if not target.is_unfinished() and is_stale(self._source, target):
+            target.mark(self._mark)
 
     def _warn(self) -> None:
         plan = self._plan
@@ -124,11 +140,10 @@ class Job:
         if self._is_incomplete and target.is_cluster:
             notify('the %s will count as unfinished. %s' % (self._source.noun, ACCEPT))
         will_pack = policies and POLICIES[KEEP_HISTORY].active(policies) is not None
-        # Until a handover, the copy keeps its mark, which holds the packs back.
-        if will_pack and self._is_migration and not (plan.refresh or plan.hands_over):
-            notify('keep-history is set in %s, which will pack this copy a minute after this'
-                   ' command ends. A later run may then be unable to continue it: run `neoctl set'
-                   ' keep-history all` until the migration is complete' % target.name)
+        if will_pack and self._is_migration and not plan.refresh and target.may_pack_copy():
+            notify('keep-history is set in %s, whose older release may pack this copy a minute'
+                   ' after this command ends. A later run may then be unable to continue it: run'
+                   ' `neoctl set keep-history all` until the migration is complete' % target.name)
         if self._is_migration and target.is_cluster and not self._source.keeps_history:
             notify(_history_notice(self._source, target))
         if plan.blobs and not plan.standby:
@@ -184,7 +199,7 @@ class Job:
         # It calls a file truncated whenever a transaction is being written.
         logging.getLogger('ZODB.FileStorage').setLevel(logging.ERROR)
         transfer.carry_facts()
-        return Following(transfer, self._console.unavailable, witness,
+        return Following(transfer, self._console.notify, witness,
                          partial(self._adopt_facts, transfer))
 
     def _adopt_facts(self, transfer: Transfer) -> None:
@@ -198,6 +213,8 @@ class Job:
         if not obstacle and self._is_behind(transfer):
             obstacle = '%s has new transactions. Stop whatever writes to it' % source.name
         if not obstacle:
+            if warning := source.unseen_writers():
+                self._console.notify(warning)
             return
         if transfer.last:
             self._target.mark(self._mark)       # an earlier run may have removed the mark
@@ -253,6 +270,9 @@ class Job:
             if could_follow:
                 advice = (' If the source was packed, or keeps no history, --follow continues the'
                           ' copy instead.')
+            if target.is_unfinished() and target.replacement not in str(error):
+                advice += (' If this is the right source, and the copy cannot be continued, begin'
+                           ' again with %s.' % target.replacement)
             raise Differ('%s.%s If an application has used the cluster, see "If Zope was started'
                          ' too early" in docs/migration.md' % (error, advice)) from error
         except Interrupted:

@@ -47,7 +47,6 @@ class MasterBase(Node, ABC):
     vote_timeout: float
     verifies_addresses: bool
     refusal: str
-    packs_wait_for_move: bool
 
     # What it knows.
     state: State

@@ -105,7 +105,6 @@ class Master(MasterWithServing):
     verifies_addresses = False          # of storages (address_checks.py); a daemon does
     measures_delays = False             # of other nodes (delay_probes.py); likewise
     refusal = ''                        # why its neoserver admits no application
-    packs_wait_for_move = False         # a neoserver has keep-history before it has the site
     delays_autostart = False            # its cluster may have grown beyond this machine
 
     def __init__(self, rnd, cluster, address, partitions=100, replicas=0, autostart=None, name='',

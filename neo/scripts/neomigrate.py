@@ -27,14 +27,17 @@ from ..configuration.option_values import boolean, path
 from ..configuration.options import Parser, UsageError
 from ..copying.cluster.target import ClusterTarget
 from ..copying.endpoints import Destination, Source, Target
+from ..copying.errors import retry_notice
 from ..copying.filestorage.source import FileSource
 from ..copying.filestorage.target import FileTarget
 from ..copying.job import Job
 from ..copying.kinds import cluster_source, source_at, target_at
 from ..copying.locations import check_masters, is_cluster, is_uri, with_ports
+from ..copying.patience import SEE_LOGS, GaveUp, Patience
 from ..copying.plan import Plan, Verification
 from ..copying.report import Preview
-from ..copying.zodb.uris import OpenStorage
+from ..copying.room import blob_cache_size, lacks_room, room_advice
+from ..copying.zodb.uris import OpenStorage, backend_settings
 from ..copying.zodb.zope_file import ZopeFile
 from ..disk import precreate_as_owner
 from ..history.errors import MigrationError, reason
@@ -189,8 +192,7 @@ def hands_over(options: argparse.Namespace) -> bool:
     """Return whether a site's backends switch to the destination next."""
     if options.refresh or options.no_history:       # those make copies for other uses
         return False
-    zope_files = map(ZopeFile.at, (options.source, options.destination))
-    return any(zope_file is not None and zope_file.is_of_backend for zope_file in zope_files)
+    return any(map(backend_settings, (options.source, options.destination)))
 
 
 def plan_of(options: argparse.Namespace) -> Plan:
@@ -207,8 +209,10 @@ def connect(options: argparse.Namespace, masters: str, read_only: bool) -> Stora
     open_storage: type[Storage] = BackupStorage if read_only else ImportStorage
     if options.refresh:                 # applications are refused until it has finished
         open_storage = WorkerStorage
-    return open_storage(master_nodes=masters, name=options.cluster, read_only=read_only,
-                        compress=options.compress, **credentials(options))
+    storage = open_storage(master_nodes=masters, name=options.cluster, read_only=read_only,
+                           compress=options.compress, **credentials(options))
+    storage.internals.blobs.folder.keep_within(blob_cache_size())
+    return storage
 
 
 def open_cluster(options: argparse.Namespace, masters: str, read_only: bool) -> OpenStorage:
@@ -240,6 +244,8 @@ def destination_of(options: argparse.Namespace, plan: Plan, console: Console) ->
 
 
 def migrate(options: argparse.Namespace, progress: Progress, stop: Stop) -> None:
+    patience = Patience(progress)
+
     def notify(text: str) -> None:
         progress.clear()
         print('neomigrate: %s' % printable(text), file=sys.stderr)
@@ -247,7 +253,9 @@ def migrate(options: argparse.Namespace, progress: Progress, stop: Stop) -> None
     def unavailable(error: Exception) -> None:
         if stop():
             raise MigrationError('interrupted while waiting for the cluster: %s' % error)
-        notify('trying again: %s' % reason(error))
+        if not options.follow:
+            patience.check(error)
+        notify(retry_notice(error))
 
     check_sides(options)
     plan = plan_of(options)
@@ -264,6 +272,18 @@ def migrate(options: argparse.Namespace, progress: Progress, stop: Stop) -> None
     else:
         is_new_directory = options.no_blobs and is_cluster(options.source)
         print_report(outcome, options.blob_dir if is_new_directory else None)
+
+
+def failure_text(options: argparse.Namespace, error: Exception) -> str:
+    text = options.settings.explained(reason(error))
+    if isinstance(error, LockError):
+        return 'the destination is in use: ' + text
+    if isinstance(error, GaveUp):
+        return 'the copy has not finished: %s. %s' % (text, SEE_LOGS)
+    # Another destination may be full itself.
+    if is_cluster(options.destination) and lacks_room(error):
+        return '%s. %s' % (text, room_advice())
+    return text
 
 
 @program('neomigrate')
@@ -290,8 +310,7 @@ def main(given=None):
     except (MigrationError, POSError, TransientError, LockError, OSError, ValueError,
             Declined) as e:
         progress.clear()
-        used = 'the destination is in use: ' if isinstance(e, LockError) else ''
-        print('neomigrate: %s%s' % (used, options.settings.explained(reason(e))), file=sys.stderr)
+        print('neomigrate: ' + failure_text(options, e), file=sys.stderr)
         return INTERRUPTED if stop.asked else 1
     except KeyboardInterrupt:
         return INTERRUPTED

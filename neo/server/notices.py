@@ -33,7 +33,6 @@ def attach_to_master(master: Master, loop: Loop, channel: Channel) -> None:
     def apply(message: Message) -> None:
         master.refusal = message['refusal']
     master.refusal = STARTING
-    master.packs_wait_for_move = True
     _follow(master, loop, channel, apply)
 
 

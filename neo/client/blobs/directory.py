@@ -51,6 +51,8 @@ class BlobDir:
         self._log = log
         self._known = set()             # files that are whole; hashes are smaller than places
         self._added = 0                 # bytes, since the size was looked at
+        self._is_strict = False         # see `keep_within`
+        self._fetched = 0               # bytes, since a strict limit was enforced
         self._cleaner = None            # a thread
         self._wanted = False            # the limit is to be looked at, by that thread
         self._closed = Once()
@@ -213,8 +215,19 @@ class BlobDir:
         except (OSError, NEOStorageError) as error:
             self._log(logging.WARNING, 'cannot limit the size of %s: %s' % (self.path, error))
 
+    def keep_within(self, limit):
+        """Spare no recent file from now on.  That suits a program that opens each blob at once,
+        and reads more of them within GRACE than its disk holds."""
+        self._limit = limit
+        self._is_strict = True
+
     def make_room(self, size):
         """Remove cached files at once if the disk has no room for so many bytes."""
+        if self._is_strict:
+            self._fetched += size
+            if self._fetched >= self._limit * CHECK_SHARE:
+                self._fetched = 0
+                self._remove_oldest(size, spares_recent=False)
         free, total = _space(self.path)
         if not self._shared and free < size <= total:
             self._remove_oldest(size)
@@ -230,7 +243,7 @@ class BlobDir:
         with _alone(os.path.join(self.path, MARK)) as alone:
             return not alone or self._remove_oldest()       # else another process does it
 
-    def _remove_oldest(self, wanted=0):
+    def _remove_oldest(self, wanted=0, spares_recent=True):
         files = sorted(_files(self.path))
         size = sum([size for _, size, _ in files])
         lacking = self._lacking(wanted)
@@ -240,7 +253,7 @@ class BlobDir:
         for used, bytes, place in files:
             if size <= limit * KEPT_SHARE:
                 break
-            if _used(place) < time.time() - GRACE:
+            if not spares_recent or _used(place) < time.time() - GRACE:
                 with suppress(FileNotFoundError):
                     os.unlink(place)
                 size -= bytes

@@ -18,7 +18,9 @@ from ...cli.progress import Progress
 from ...cluster.formatting import count
 from ...cluster.ids import tid_text
 from ...history.errors import Interrupted, MigrationError
-from ..errors import Differ, SourcePacked, reading
+from ..errors import Differ, SourcePacked, reading, retry_notice
+from ..patience import GaveUp
+from ..room import lacks_room
 from .base import never
 from .history import HistoryCopy
 from .same_history import Comparison, RecentObjects, compare_tail
@@ -28,6 +30,10 @@ PAUSE = 0.25            # seconds between two polls of an idle source
 QUIET = 1.0             # seconds for which the source must be idle at the end
 BRIEF = 5.0             # seconds: a copy whose rounds take less is up to date
 MANY = 1000             # transactions from which progress is shown
+ATTEMPTS = 5            # of a step, while nothing is copied
+REMOVALS = 50           # likewise, if a pack or an edit is in the way: a busy source is not broken
+OUTAGE_PAUSE = 1.0      # seconds between two polls of a source that fails
+REMINDER = 60.0         # seconds after which a lasting failure is printed again
 # Possibly transient: a server restarts, or a pack has just removed a file.
 FAILURES = MigrationError, POSError, OSError
 
@@ -35,16 +41,16 @@ T = TypeVar('T')
 
 
 class Following:
-    """`failed(error)` is called when the source is temporarily unreadable.  `finish` has the copy
+    """`notify(text)` is called for a failure after which it tries again.  `finish` has the copy
     adopt the facts of its source."""
 
-    def __init__(self, copy: HistoryCopy, failed: Callable[[Exception], None],
+    def __init__(self, copy: HistoryCopy, notify: Callable[[str], None],
                  witness: Witness | None = None, finish: Callable[[], None] | None = None) -> None:
         self._copy = copy
         self._source = copy.source
         self._target = copy.target
         self._progress = copy.progress
-        self._failed = failed
+        self._notify = notify
         self._witness = witness
         self._finish = finish or copy.finish
         self._anchor = 0                # the last copied transaction that the source still has
@@ -54,6 +60,7 @@ class Following:
         self._has_caught_up = False
         self._has_adopted = False       # the copy has adopted the facts of the source
         self._reported = ''             # the failure of the last round
+        self._reported_at = 0.0
         self._recent: RecentObjects | None = None
         if not self._source.keeps_history and (reader := self._source.reader()):
             self._recent = RecentObjects(reader)
@@ -62,7 +69,7 @@ class Following:
     def run(self) -> None:
         """Copy until asked to stop, then once more.  Raises Interrupted if it has not caught up
         yet."""
-        _despite_packs(self.begin)
+        self._despite_packs(self.begin)
         with suppress(Interrupted):
             while not self._copy.stop():
                 if not self._round():
@@ -73,7 +80,7 @@ class Following:
 
     def run_once(self) -> None:
         """Copy what the source has, and then what it has got meanwhile."""
-        _despite_packs(self.begin)
+        self._despite_packs(self.begin)
         self._retry()
         self._retry()
         self._check_end()
@@ -83,7 +90,7 @@ class Following:
         began = time.monotonic()
         try:
             if self._has_caught_up:
-                behind = _despite_packs(self.catch_up)
+                behind = self._repeat(self.catch_up, _is_no_outage)
             else:
                 behind = self._retry()
             if not self._has_adopted:
@@ -91,10 +98,13 @@ class Following:
         except Differ:
             raise
         except FAILURES as error:
-            if not self._has_caught_up:
+            # An outage ends by itself, but a disk does not grow.
+            if not self._has_caught_up or lacks_room(error):
                 raise
             self._note_failure(error)
             return 0
+        if self._reported:
+            self._notify('%s can be read again' % self._source.name)
         self._has_caught_up = True
         self._reported = ''
         self._is_current = self._has_adopted and time.monotonic() - began < BRIEF
@@ -103,11 +113,16 @@ class Following:
         return behind
 
     def _note_failure(self, error: Exception) -> None:
-        if str(error) != self._reported and not self._copy.stop():
-            self._failed(error)
-        self._reported = str(error)
         if self._recent:
             self._recent.clear()        # the source may come back from a backup
+        if self._copy.stop():
+            return
+        now = time.monotonic()
+        if str(error) != self._reported or now >= self._reported_at + REMINDER:
+            self._notify(retry_notice(error))
+            self._reported = str(error)
+            self._reported_at = now
+        time.sleep(OUTAGE_PAUSE)
 
     def _adopt_facts(self) -> None:
         """Do the long part of `finish` while applications still run.  If the source was packed
@@ -131,22 +146,42 @@ class Following:
     def _check_end(self) -> None:
         copy = self._copy
         if self._recent and self._recent.were_used:
-            _despite_packs(partial(self._compare, is_known=True))
+            self._despite_packs(partial(self._compare, is_known=True))
         if copy.last and next(self._target.tids(copy.last), None) != copy.last:
             raise self._changed()
 
     def _retry(self) -> int:
-        """Catch up, retrying until an error repeats: after a pack, different data is read."""
-        seen = set()
+        """Catch up despite any failure that may be transient."""
+        return self._repeat(self.catch_up, lambda error: True)
+
+    def _despite_packs(self, step: Callable[[], object]) -> None:
+        self._repeat(step, lambda error: isinstance(error, SourcePacked))
+
+    def _repeat(self, step: Callable[[], T], may_pass: Callable[[Exception], bool]) -> T:
+        """Repeat the step after the errors that `may_pass`: after a pack, different data is read.
+        Give up if nothing is copied while an error repeats, or while too many others come."""
+        seen: set[str] = set()
+        furthest = self._copy.last
         while True:
             try:
-                return self.catch_up()
-            except Differ:
+                return step()
+            except (Differ, GaveUp):
                 raise
             except FAILURES as error:
-                if str(error) in seen or self._copy.stop():
+                if self._copy.last > furthest:
+                    furthest = self._copy.last
+                    seen.clear()
+                is_removal = isinstance(error, SourcePacked)
+                if not may_pass(error) or str(error) in seen:
                     raise
                 seen.add(str(error))
+                if len(seen) >= (REMOVALS if is_removal else ATTEMPTS):
+                    raise
+                if is_removal and len(seen) == 1:
+                    continue            # that is routine for a source in use
+                if self._copy.stop():
+                    raise
+                self._notify(retry_notice(error))
             time.sleep(PAUSE)
 
     def begin(self, is_known: bool = False) -> None:
@@ -234,13 +269,6 @@ class Following:
                       % (self._target.name, tid_text(self._copy.last)))
 
 
-def _despite_packs(step: Callable[[], T]) -> T:
-    """Repeat the step, without a warning, for as long as each attempt meets another removal."""
-    seen = set()
-    while True:
-        try:
-            return step()
-        except SourcePacked as error:
-            if str(error) in seen:
-                raise
-            seen.add(str(error))
+def _is_no_outage(error: Exception) -> bool:
+    """A full blob cache may have room again once its cleaner has run."""
+    return isinstance(error, SourcePacked) or lacks_room(error)

@@ -8,13 +8,13 @@ from ...cluster.table.facts import Facts
 from ...history.errors import Interrupted
 from ...history.records import PACKED, Past, difference
 from ..endpoints import Source, Target
-from ..errors import Differ, SourcePacked, reading
+from ..errors import RESTARTS, Differ, SourcePacked, reading, retry_notice
 from ..latest import Latest
 from ..marks import has_placeholders, point_of
 from .base import Transfer
 from .latest_state import LatestState
 
-RESTARTS = 5                    # after errors that a pack of the source has caused
+OVERTAKINGS = 100               # by packs; each round copies only what was committed since the last
 
 
 def check_has_history(source: Source, target: Target) -> None:
@@ -93,6 +93,7 @@ class StateCopy(Transfer):
                 is_of_pack = isinstance(error, SourcePacked) or self.source.was_packed()
                 if restarts == RESTARTS or not is_of_pack:
                     raise
+                self.source.warn(retry_notice(error))
 
     def _copy_state(self) -> None:
         self._resume()
@@ -102,7 +103,12 @@ class StateCopy(Transfer):
         self._announce()
         self.copy_from(self.last + 1 if self.last else 0)
         # Whatever a pack removes, the later transactions complete the copy.
+        restarts = 0
         while self._state.is_overtaken():
+            if restarts == OVERTAKINGS:
+                raise SourcePacked('%s was packed %d times during the copy'
+                                   % (self.source.name, restarts))
+            restarts += 1
             self._index(self.last)
             self._latest.outdate_all()
             if self.source.facts().pruned > self.last:      # the index may lack deletions

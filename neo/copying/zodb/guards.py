@@ -10,8 +10,9 @@ from ZODB.blob import LAYOUT_MARKER, FilesystemHelper
 
 from ...history.errors import MigrationError
 from ..filestorage.data_file import DataFile
+from ..room import blob_cache_size
 
-BLOB_CACHE_SIZE = 1 << 30
+OWN_SESSIONS = 'neomigrate'     # their application_name in PostgreSQL
 RELSTORAGE_SCHEMES = 'postgres', 'mysql', 'oracle', 'sqlite'
 ZEO_KINDS = 'zeo', 'zeoclient', 'clientstorage'
 WITH_BLOB_CACHE = *ZEO_KINDS, 'neo', 'neos', 'neostorage', 'relstorage', *RELSTORAGE_SCHEMES
@@ -60,7 +61,7 @@ class Guard(ExitStack):
             raise MigrationError('%s is not a cache: set shared-blob-dir' % directory)
         elif directory or kind in ZEO_KINDS:    # ZEO cannot be asked for files without a cache
             options['blob_dir'] = mkdtemp(dir=self._scratch)
-            options['blob_cache_size'] = BLOB_CACHE_SIZE
+            options['blob_cache_size'] = blob_cache_size()
 
     def _override(self, where: str, name: str, value: object) -> None:
         """Replace what no option controls, until the storage is open."""
@@ -108,6 +109,8 @@ class SourceGuard(Guard):
             os.stat(os.path.join(options['data_dir'], 'main.sqlite3'))
         if kind == 'relstorage':
             options['create_schema'] = False
+        elif kind == 'postgresql':
+            options['dsn'] = _with_own_name(options.get('dsn') or '')
         elif kind in RELSTORAGE_SCHEMES:
             self._override('relstorage.options:Options', 'create_schema', False)
         elif kind == 'pgjsonb':
@@ -129,6 +132,14 @@ class SourceGuard(Guard):
                 create(files)
 
         self._override('ZODB.blob:FilesystemHelper', 'create', create_others)
+
+
+def _with_own_name(dsn: str) -> str:
+    """Return a DSN whose sessions differ from the site's.  The last value of a key counts."""
+    if not dsn.startswith(('postgres://', 'postgresql://')):
+        return ('%s application_name=%s' % (dsn, OWN_SESSIONS)).lstrip()
+    separator = '&' if '?' in dsn else '?'
+    return '%s%sapplication_name=%s' % (dsn, separator, OWN_SESSIONS)
 
 
 def is_true(value: object) -> bool:

@@ -12,7 +12,7 @@ from ...history.errors import NO_BLOB_DIR, MigrationError
 from ...history.records import Past, Revision, past_of
 from ...protocol.types import MAX_OID, MAX_TID
 from ..endpoints import Destination, Source, Wanted
-from ..errors import DamagedSource, reading
+from ..errors import RESTARTS, DamagedSource, SourcePacked, reading, retry_notice
 from ..limits import Limits
 from ..plan import Verification
 from .blobs import BlobFinder, NoFiles
@@ -83,6 +83,7 @@ class IteratedSource(Source):
         """Begin again after an error if a pack has replaced the file: the blob directory, for
         example, then lacks the files of the old revisions."""
         progress = self._console.progress
+        restarts = 0
         while True:
             inode = self._inode()
             progress.start('reading', 0, self.cursor.size, self.cursor.in_bytes)
@@ -91,6 +92,11 @@ class IteratedSource(Source):
             except MigrationError:
                 if self._inode() == inode:
                     raise
+            packed = SourcePacked('%s was packed while it was read' % self.name)
+            if restarts == RESTARTS:
+                raise packed
+            restarts += 1
+            self._console.notify(retry_notice(packed))
 
     # -- one state --------------------------------------------------------------------------------
     def prepare_state(self, spool: str) -> None:

@@ -28,8 +28,8 @@ from .missing_blobs import MissingFiles
 from .reader import SingleReader, StorageReader
 from .revision_lookups import FileLookup, Lookup, lookup_in
 from .sql_readers import RelStorageReader, unwrapped
-from .uris import OpenStorage
-from .writers import relstorage_writers
+from .uris import OpenStorage, backend_settings
+from .writers import NOT_CHECKED, other_sessions, relstorage_writers
 
 # These serve the records of their FileStorage as they are, or only decompress them.
 TRANSPARENT = {'file', 'filestorage', 'blobstorage', 'zlibstorage', 'serverzlibstorage'}
@@ -71,10 +71,22 @@ class StorageSource(IteratedSource):
         return reader_of(self._opened)
 
     def writers(self) -> str:
-        if not self._opened.is_relstorage:
+        backend = backend_settings(self._opened.uri)
+        if backend is None:
             return ''
-        with reading(self.name):
-            return relstorage_writers(self.storage, self._opened.kinds)
+        sessions = None
+        if 'postgresql' in self._opened.kinds:
+            with reading(self.name):
+                sessions = other_sessions(self.storage)
+        return relstorage_writers(backend, sessions)
+
+    def unseen_writers(self) -> str:
+        backend = backend_settings(self._opened.uri)
+        if backend is None or not backend.is_read_only:
+            return ''
+        if 'postgresql' in self._opened.kinds and not backend.renames_sessions:
+            return ''
+        return NOT_CHECKED
 
     def close(self) -> None:
         if self._lookup is not None:

@@ -5,10 +5,10 @@ import logging
 import re
 from collections.abc import Callable
 from contextlib import nullcontext
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import partial
 from tempfile import TemporaryDirectory
-from typing import Any
+from typing import Any, NamedTuple
 from urllib.parse import parse_qsl, urlencode
 
 import ZConfig
@@ -42,6 +42,7 @@ class OpenStorage:
     keeps_history: bool = True
     collects: bool = True
     scratch: TemporaryDirectory[str] | None = None      # has its caches
+    uri: str = field(default='', repr=False)            # may have a password
 
     @property
     def may_be_file(self) -> bool:
@@ -54,6 +55,34 @@ class OpenStorage:
     def close(self) -> None:
         with self.scratch or nullcontext():
             self.storage.close()
+
+
+class BackendSettings(NamedTuple):
+    """What the Zope file at `path` says about its RelStorage, in this environment."""
+    path: str
+    is_read_only: bool
+    names_variable: bool        # RELSTORAGE_READ_ONLY
+    renames_sessions: bool      # so PostgreSQL does not show which ones write
+
+
+def backend_settings(uri: str) -> BackendSettings | None:
+    """Read the file as it is now.  Return None unless the URI names a Zope file whose database is
+    in RelStorage, behind any wrappers, definitions and includes.  Raises MigrationError."""
+    zope_file = ZopeFile.at(uri)
+    if zope_file is None:
+        return None
+    sections: dict[str, dict[str, Any]] = {}
+    try:
+        for factory in zope_file.load(_schema()).storages:
+            _visit(factory, lambda kind, options, file: sections.update({kind: options}))
+    except Exception as error:          # each datatype has its own
+        raise _not_opened(uri, error)
+    if 'relstorage' not in sections:
+        return None
+    path, _ = file_of(uri)
+    dsn = sections.get('postgresql', {}).get('dsn') or ''
+    return BackendSettings(path, bool(sections['relstorage']['read_only']),
+                           zope_file.names_variable, 'application_name' in dsn)
 
 
 def open_for_reading(uri: str, checks_oids: bool = True) -> OpenStorage:
@@ -78,9 +107,9 @@ def _open(uri: str, make_guard: Callable[[str], Guard]) -> OpenStorage:
             storage = _resolve(uri, guard)()
     except Exception as error:          # each storage and each parser has its own
         scratch.cleanup()
-        raise MigrationError('%s cannot be opened: %s' % (uri, reason(error)))
+        raise _not_opened(uri, error)
     opened = OpenStorage(without_passwords(uri), storage, guard.file, frozenset(guard.kinds),
-                         guard.keeps_history, guard.collects, scratch)
+                         guard.keeps_history, guard.collects, scratch, uri)
     relstorage = relstorage_in(storage)
     if relstorage is not None:
         try:
@@ -89,6 +118,14 @@ def _open(uri: str, make_guard: Callable[[str], Guard]) -> OpenStorage:
             opened.close()
             raise
     return opened
+
+
+def _not_opened(uri: str, error: Exception) -> MigrationError:
+    return MigrationError('%s cannot be opened: %s' % (uri, reason(error)))
+
+
+def _schema() -> Any:
+    return ZConfig.loadSchemaFile(io.StringIO(SCHEMA))
 
 
 def _resolve(uri: str, guard: Guard) -> Callable[[], IStorage]:
@@ -125,14 +162,15 @@ def _resolve(uri: str, guard: Guard) -> Callable[[], IStorage]:
 
 def _configured(uri: str) -> Any:
     """Return the factory of the file's first storage, or of the one that the fragment names."""
-    schema = ZConfig.loadSchemaFile(io.StringIO(SCHEMA))
+    schema = _schema()
     path, name = file_of(uri)
     if zope_file := ZopeFile.at(uri):
         config = zope_file.load(schema)
         name = ''
-        if zope_file.is_of_backend:
-            # That setting is for the backends, and stays on during the way back from NEO.
-            for factory in config.storages:
+        for factory in config.storages:
+            _visit(factory, _avoid_replicas)
+            if zope_file.names_variable:
+                # That setting is for the backends, and stays on during the way back from NEO.
                 _visit(factory, _clear_read_only)
     else:
         config, _ = ZConfig.loadConfig(schema, path)
@@ -140,6 +178,12 @@ def _configured(uri: str) -> Any:
         if not name or name == factory.name:
             return factory.config.storage if factory in config.databases else factory
     raise MigrationError('the file has no such storage or database')
+
+
+def _avoid_replicas(kind: str, options: dict[str, Any], file: str | None) -> None:
+    """A replica may lack the last commits, and does not have the sessions of the writers."""
+    if kind == 'relstorage':
+        options['ro_replica_conf'] = None
 
 
 def _clear_read_only(kind: str, options: dict[str, Any], file: str | None) -> None:

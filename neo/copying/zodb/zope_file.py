@@ -65,10 +65,13 @@ class ZopeFile:
             path, ', '.join('#' + database.name for database in databases)))
 
     @property
-    def is_of_backend(self) -> bool:
-        """Whether a variable makes the storage read-only, as in the backends of Plone's image."""
-        section = self._lines[self._database.first:self._database.last]
-        return any('$(%s)' % RELSTORAGE_READ_ONLY in line for line in section)
+    def names_variable(self) -> bool:
+        """Whether the storage seems to take RELSTORAGE_READ_ONLY, as in Plone's image."""
+        for index, line in enumerate(map(str.strip, self._lines)):
+            is_used = line.startswith('%define') or self._is_of_storage(index)
+            if is_used and not line.startswith('#') and '$(%s)' % RELSTORAGE_READ_ONLY in line:
+                return True
+        return False
 
     def load(self, schema: Any) -> Any:
         """Return the configuration that the storage section alone has in this schema."""

@@ -179,7 +179,7 @@ class Serving:
             self.checking, master.amounts.fill_chunk)
         self.collecting = Collecting(node, members, tables, transactions, self.holds, master.notes,
                                      master.amounts.collect, self.standby_waits, self.completeness,
-                                     self.packing, lagging)
+                                     self.packing, lagging, self.ends_with_migration)
         self.deletion = BlobDeletion(node, members, tables, transactions, self.clock, master.notes,
                                      master.amounts.collect)
         suspended_packs = SuspendedPacks(node, tables, master.notes, self.completeness,
@@ -215,7 +215,7 @@ class Serving:
         master = self._master
         if is_partial(self.completeness.reason):
             return 'the rest of the data'
-        if master.packs_wait_for_move and self.ends_with_migration():
+        if self.ends_with_migration():
             return 'the first commit after the migration'
         if master.phase != ClusterState.RUNNING or master.hand_over.begun:
             return 'the next primary'

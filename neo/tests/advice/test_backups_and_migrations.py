@@ -11,12 +11,14 @@ from ZODB.FileStorage import FileStorage
 from ZODB.utils import p64
 
 from neo.cluster.ids import tid_at
+from neo.protocol.versions import NEO_2_8
 
 from ..backup.sites import Site, address, contents, fails, references, succeeds
 from ..backup.test_losses import PICKLE, lose
 from ..backup.test_restores import restore
 from ..buckets import use_bucket
 from ..daemons import Cluster, wait_for
+from ..former import Releases
 from ..migrate.endpoints import client_target
 from ..process.copies import wait_complete
 from ..process.test_check import equal
@@ -232,12 +234,19 @@ def test_a_copy_that_cannot_be_continued(site: Site, other: Cluster, source: Pat
     assert data_in(other) == site.contents()
 
 
-def test_a_policy_that_would_pack_the_copy(other: Cluster, source: Path) -> None:
-    ctl(other, 'set', 'keep-history', '1h', '-y')
-    ctl(other, *advised(migrate(*into(other, source)), 'it: run `neoctl set keep-history all`',
-                        'copying/job.py'))
+def test_a_policy_that_would_pack_the_copy(source: Path) -> None:
+    with Cluster(admin=True, spawn=Releases(NEO_2_8), mysql=()) as older:
+        ctl(older.wait_running(), 'set', 'keep-history', '1h', '-y')
+        ctl(older, *advised(migrate(*into(older, source)), 'it: run `neoctl set keep-history all`',
+                            'copying/job.py'))
+        assert 'keep-history' not in migrate(*into(older, source))
+        assert len(older.client().history(p64(1), 5)) == 2
+
+
+def test_a_policy_that_waits_for_the_application(other: Cluster, source: Path) -> None:
+    ctl(other, 'set', 'keep-history', '0', '-y')
     assert 'keep-history' not in migrate(*into(other, source))
-    assert len(other.client().history(p64(1), 5)) == 2
+    assert 'waits for the first commit after the migration' in ctl(other, 'print', 'summary')
 
 
 def test_the_policies_of_the_source(site: Site, other: Cluster) -> None:

@@ -65,8 +65,40 @@ def test_an_automatic_pack_waits_for_an_interrupted_migration() -> None:
     site.run(60)
     assert not site.table.packed
     site.order(ACCEPT)
+    site.write()
     site.run(60)
     assert site.table.packed
+
+
+def finished_migration() -> Branching:
+    site = Branching()
+    interrupt_migration(site)
+    site.ask(site.client, packets.ReportMigration(True))
+    return site
+
+
+def test_an_automatic_pack_waits_for_the_first_commit_after_a_migration() -> None:
+    site = finished_migration()
+    site.order(packets.SetPolicy('keep-history', 0))
+    site.run(120)
+    assert not site.table.packed
+    assert 'waits for the first commit' in site.serving.automatic_packs.status().text
+    site.write()
+    site.run(60)
+    assert site.table.packed
+
+
+def test_a_collection_waits_for_the_first_commit_after_a_migration() -> None:
+    site = finished_migration()
+    site.ask(site.client, packets.AdoptFacts(packed=site.last, collected=0, next_oid=0))
+    site.order(packets.SetPolicy('collect-every', DAY))
+    site.order(packets.SetPolicy('keep-history', DAY))
+    site.run(120)
+    assert not site.admin.hears(packets.Collect)
+    assert 'no application has committed' in site.serving.collecting.status().text
+    site.write()
+    site.run(60)
+    assert site.admin.take(packets.Collect)[0].objects
 
 
 def test_a_collection_waits_for_an_interrupted_migration() -> None:
@@ -79,6 +111,7 @@ def test_a_collection_waits_for_an_interrupted_migration() -> None:
     site.run(60)
     assert not site.admin.hears(packets.Collect)
     site.order(ACCEPT)
+    site.write()
     site.run(60)
     assert site.admin.hears(packets.Collect)
 

@@ -68,6 +68,7 @@ def silent_client_returns(pack: Procedure) -> Steps:
 def batch_is_imported(pack: Procedure) -> Steps:
     finish(pack.client, begin(pack.client), pack.storages, imposed=(Imported(pack.last + 1, (0,)),))
     yield None
+    finish(pack.client, begin(pack.client), pack.storages)      # an application uses the copy
 
 
 def all_history_is_kept(pack: Procedure) -> Steps:

@@ -143,6 +143,7 @@ def test_any_transaction_of_an_import_may_have_replaced_a_blob() -> None:
     site = packed()
     tids = site.last + 1, site.last + 2
     site.write(imposed=tuple(Imported(tid, (0,)) for tid in tids))
+    site.write()
     for tid in tids:
         site.snapshots[site.client] = tid
         while not site.admin.hears(Collect) and site.talk.now < site.began + 100:

@@ -144,6 +144,7 @@ def test_no_step_forks_the_site(kind, tmp_path, monkeypatch):
             if not old.has_history:
                 output, status = cluster.ctl(*advised(said, 'or run `neoctl set keep-history 7d`'))
                 assert status == 0, output
+                edit(backend)
                 # The pack that this begins would interrupt the next copy.
                 cluster.wait_log(cluster.master, 'unreferenced blob chunks were removed')
             edit(backend)

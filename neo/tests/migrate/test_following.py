@@ -389,8 +389,10 @@ def test_a_blob_that_stays_missing_ends_the_first_copy(site: Site) -> None:
     source = file_source(site.path, site.blobs)
     rewrite_blob(site.db)
     next(Path(site.blobs).rglob('*.blob')).unlink()
+    said: list[str] = []
     with pytest.raises(MigrationError, match='is missing'):
-        following(site, source).run()
+        Following(HistoryCopy(source, site.copy, silence()), said.append).run()
+    assert len(said) == 1 and said[0].startswith('trying again: the file of blob')
 
 
 def test_what_is_on_its_way_is_waited_for_when_the_source_fails(site: Site) -> None:

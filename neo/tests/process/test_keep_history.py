@@ -2,7 +2,6 @@
 import json
 import os
 from contextlib import closing
-from pathlib import Path
 from typing import Any
 
 import pytest
@@ -115,13 +114,3 @@ def test_a_pack_that_is_to_spare_more_than_the_history_keeps_garbage(
         db.pack()
         with pytest.raises(POSKeyError):
             db.storage.load(page._p_oid)
-
-
-def test_a_migration_warns_that_its_copy_will_be_packed(tmp_path: Path) -> None:
-    ZODB.DB(source := str(tmp_path / 'Data.fs')).close()
-    with Cluster(admin=True) as cluster:
-        cluster.wait_state('RUNNING')
-        cluster.ask(SetPolicy('keep-history', 0))
-        process = cluster.process('migrate', 'neo.scripts.neomigrate', '-s', source,
-                                  '-d', cluster.masters, '-c', cluster.name)
-        assert not process.wait() and 'set keep-history all' in process.log()

@@ -1,6 +1,7 @@
 """`collect-every`, and the blob chunks of `keep-history`: the primary decides when a worker runs,
 and on which admin node (docs/design/policies.md)."""
 import logging
+from collections.abc import Callable
 from math import inf
 from typing import Any
 
@@ -68,7 +69,9 @@ class Collecting:
 
     def __init__(self, node: Node, members: Members, tables: Tables, transactions: Transactions,
                  holds: Holds, notes: Notes, limits: CollectLimits, standbys: StandbyWaits,
-                 completeness: Completeness, packing: Packing, lagging: LaggingCopies) -> None:
+                 completeness: Completeness, packing: Packing, lagging: LaggingCopies,
+                 ends_with_migration: Callable[[], bool]) -> None:
+        self._ends_with_migration = ends_with_migration
         self._standbys, self._packing, self._lagging = standbys, packing, lagging
         self._completeness = completeness
         self._node, self._members, self._tables = node, members, tables
@@ -200,7 +203,12 @@ class Collecting:
         for peer in self._packing.collector, *self._packers:
             if peer and peer.data.name != WORKER:
                 return '%s is packing' % peer.id
-        return '' if table.packed else 'no history has expired yet'
+        if not table.packed:
+            return 'no history has expired yet'
+        # A collection commits its deletions, and the migration could not continue after those.
+        if not self._garbage.is_unfinished and self._ends_with_migration():
+            return 'no application has committed since the migration'
+        return ''
 
     def _due(self) -> tuple[float, bool]:
         """Return the time of the next run, and whether it collects objects."""
