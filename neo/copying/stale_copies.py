@@ -13,7 +13,6 @@ def is_stale(source: Source, target: Target) -> bool:
     if not last:
         return False
     with reading(source.name):
-        source.sync()
         try:
             if next(source.tids(last + 1), None) is None:
                 return False
@@ -22,14 +21,15 @@ def is_stale(source: Source, target: Target) -> bool:
             source.cursor.position = 0
     if common == last:
         return True
-    if common is None or next(target.tids(common), None) != common:
+    if next(target.tids(common), None) != common:
         return False            # the commits of another database say nothing about this copy
     return target.ends_with_import()
 
 
-def _last_up_to(source: Source, last: int) -> int | None:
-    """Return the source's last tid up to `last`, which a pack or an edit may have removed."""
+def _last_up_to(source: Source, last: int) -> int:
+    """Return the source's last tid up to `last`, or 0.  A pack or an edit may have removed `last`.
+    """
     if next(source.tids(last), None) == last:
         return last
     found = deque(takewhile(lambda tid: tid <= last, source.tids()), maxlen=1)
-    return found[0] if found else None
+    return found[0] if found else 0

@@ -57,7 +57,7 @@ def relstorage_writers(backend: BackendSettings, sessions: list[Session] | None)
     """Return who can still commit, and what to do about it, or ''.  `sessions` is None unless the
     database is PostgreSQL."""
     if backend.is_read_only:
-        return _other_writers(sessions or [])
+        return '' if sessions is None else _other_writers(sessions)
     variable = os.environ.get(RELSTORAGE_READ_ONLY)
     if backend.names_variable and not is_true(variable):
         return ('this backend can still write to RelStorage. Deploy all backends with %s=on'
