@@ -238,7 +238,7 @@ def _is_surely_new(settings: Settings) -> bool:
     if settings.backup is None:
         return True
     try:
-        return set(os.listdir(settings.backup.place)) <= set(volume.OF_FILE_SYSTEMS)
+        return set(os.listdir(settings.backup.place)).issubset(volume.OF_FILE_SYSTEMS)
     except OSError:                     # a bucket, or a disk that is missing
         return False
 

@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
+import ZODB
 
 from ...protocol.versions import NEO_2_8
 from .. import former
@@ -112,8 +113,22 @@ def test_a_site_that_2_8_has_created_keeps_its_quotes(new_server: NewServer, tmp
 
     # The warning's way out.
     (tmp_path / '"saved"').rename(tmp_path / 'saved')
-    server.variables['BACKUP'] = 'saved'
+    server.variables.update(BACKUP='saved', DIR='data')
     server.start().wait_status('OK')
+    assert 'committed' in backend(server)
+
+
+@pytest.mark.release
+def test_a_staging_copy_on_2_8_needs_the_variable(new_server: NewServer, tmp_path: Path) -> None:
+    ZODB.DB(str(tmp_path / 'Data.fs')).close()
+    server = new_server('volume')
+    present, server.checkout = server.checkout, former.checkout(NEO_2_8)
+    server.start().run('neomigrate', '-s', tmp_path / 'Data.fs', '-c', 'main', '--refresh', '-y')
+    server.checkout = present           # for the application and the command
+    assert 'set NEO_ALLOW_STAGING=yes' in backend(server)
+    assert 'committed' in backend(server, ALLOW_STAGING='yes')
+    server.ctl('set', 'staging', 'false')
+    assert 'committed' in backend(server)
 
 
 # -- keys and secrets -----------------------------------------------------------------------------
