@@ -1,4 +1,5 @@
 """A small file system that can really be full."""
+import errno
 import os
 import subprocess
 
@@ -44,8 +45,13 @@ class SmallDisk:
     def fill(self):
         """Take all that is left, as somebody else would."""
         with open(os.path.join(self.folder, 'filler'), 'ab') as filler:
-            if free := self.free():
-                os.posix_fallocate(filler.fileno(), filler.tell(), free)
+            while free := self.free():
+                try:
+                    os.posix_fallocate(filler.fileno(), filler.seek(0, os.SEEK_END), free)
+                    return
+                except OSError as error:        # a running server may have been faster
+                    if error.errno != errno.ENOSPC or self.free() == free:
+                        raise
 
     def relieve(self):
         os.unlink(os.path.join(self.folder, 'filler'))
