@@ -4,6 +4,7 @@ from pathlib import Path
 
 import pytest
 
+from ..backup.medium.syncing import FEW, fsync_paths
 from ..disk import fsync_descriptor, fsync_path
 from ..platforms import IS_LINUX
 
@@ -14,6 +15,10 @@ def test_only_a_directory_may_lack_a_sync() -> None:
     fsync_path('/proc/self')
     with pytest.raises(OSError, match='Invalid argument'):
         fsync_path('/proc/self/status')
+
+
+def test_many_directories_of_a_backup_may_lack_a_sync() -> None:
+    fsync_paths(['/proc/self'] * (FEW + 1))
 
 
 def test_other_errors_of_a_directory_count(tmp_path: Path) -> None:

@@ -69,6 +69,19 @@ def test_an_alert_about_a_node_is_not_about_alerts() -> None:
     assert alert is not None and not alert.is_about_alerts
 
 
+def test_an_alert_about_a_node_and_a_channel_is_not_only_about_alerts() -> None:
+    alerts = Alerts()
+    admin = NodeInfo('A9', NodeKind.ADMIN, Address('db9', 1), NodeState.RUNNING, 'admin', '', '',
+                     '')
+    failure = UNDELIVERED.problem(channel='email', cause='refused')
+    description = described(down='M2')
+    description.nodes = (*description.nodes, with_problems(admin, [failure]))
+    alerts.check(0, description)
+    alert = alerts.check(OVER, description)
+    assert alert is not None and not alert.is_about_alerts
+    assert 'New: A9 on db9: alerts by email fail' in alert.text and 'New: M2' in alert.text
+
+
 def test_each_test_is_sent_once_and_their_number_is_bounded() -> None:
     results: list[Delivery] = []
 

@@ -10,6 +10,7 @@ import ZODB.config
 from ZConfig import ConfigurationError
 from ZODB.utils import z64
 
+from neo.client.environment import allows_staging
 from neo.client.exception import NEOStorageError, StorageClosed
 from neo.scripts import neomigrate
 
@@ -100,6 +101,12 @@ def test_a_database_without_wait_sees_other_commits() -> None:
                 connection.root()['number'] = number
             with reader.transaction() as connection:
                 assert connection.root()['number'] == number
+
+
+@pytest.mark.parametrize('variable, key, expected', [
+    ('no', 'yes', False), ('yes', 'no', True), ('', 'yes', True)])
+def test_the_variable_overrides_the_key(variable: str, key: str, expected: bool) -> None:
+    assert allows_staging({'NEO_ALLOW_STAGING': variable}, {'allow-staging': key}) == expected
 
 
 def test_an_invalid_value_is_named(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -88,6 +88,21 @@ def test_an_automatic_pack_waits_for_the_first_commit_after_a_migration() -> Non
     assert site.table.packed
 
 
+def test_the_copy_of_a_packed_source_is_not_packed_further() -> None:
+    site = Branching()
+    interrupt_migration(site)
+    packed = site.last
+    site.ask(site.client, packets.AdoptFacts(packed=packed, collected=0, next_oid=0))
+    for storage in site.storages:
+        storage.say(packets.PackProgress(site.table.last_pack, 1000, 0))
+    site.write(imposed=(Imported(site.serving.transactions.last + 1, (0,)),))
+    site.ask(site.client, packets.ReportMigration(True))
+    site.order(packets.SetPolicy('keep-history', 0))
+    site.run(120)
+    assert site.table.packed == packed
+    assert 'waits for the first commit' in site.serving.automatic_packs.status().text
+
+
 def test_a_collection_waits_for_the_first_commit_after_a_migration() -> None:
     site = finished_migration()
     site.ask(site.client, packets.AdoptFacts(packed=site.last, collected=0, next_oid=0))

@@ -1,5 +1,6 @@
 """The word to switch is given only if nothing can still write to RelStorage, whatever the site's
 Zope file looks like, and a copy that its source has left behind admits no backend."""
+import os
 import re
 import signal
 from collections.abc import Iterator
@@ -12,7 +13,7 @@ import ZODB.config
 from persistent.mapping import PersistentMapping
 
 from ...copying.zodb.uris import backend_settings
-from ...copying.zodb.writers import relstorage_writers
+from ...copying.zodb.writers import LISTED, WRITING, relstorage_writers
 from ..advice import advised
 from ..commands import Command, run_command
 from ..daemons import Cluster, wait_for
@@ -194,6 +195,22 @@ def test_the_session_of_a_stopped_backend_can_be_ended(new_site: Any) -> None:
         site.store.execute(statement)
         site.wait_until_stopped()
         site.move()
+
+
+def test_a_writer_of_another_role_is_found_among_many_readers(new_site: Any) -> None:
+    import psycopg2
+    site = new_site('postgresql')
+    site.edit()
+    site.configure('read-only true')
+    role = 'job' + os.urandom(4).hex()          # all tests share the server
+    site.store.execute('CREATE ROLE %s LOGIN' % role)
+    with ExitStack() as sessions:
+        for _ in range(LISTED + 1):
+            reader = psycopg2.connect(site.store.dsn, application_name='RS: Load')
+            sessions.callback(reader.close)
+        writer = psycopg2.connect(site.store.dsn, user=role, application_name=WRITING)
+        sessions.callback(writer.close)
+        assert 'The writers are session %d ' % writer.get_backend_pid() in site.refusal()
 
 
 def test_a_replica_is_not_asked(new_site: Any, tmp_path: Path) -> None:

@@ -77,6 +77,19 @@ def test_failures_do_not_count_while_the_copy_advances(copy: Any) -> None:
     assert len(said) > ATTEMPTS and copy.copied == 2 * ATTEMPTS + 1
 
 
+def test_failures_count_again_once_the_copy_is_stuck(copy: Any) -> None:
+    said: list[str] = []
+
+    def notify(text: str) -> None:
+        said.append(text)
+        assert len(said) < ATTEMPTS, 'it does not give up'
+        copy.source.good = 0
+    copy.source.good = 2
+    with pytest.raises(MigrationError, match='failure'):
+        Following(copy, notify).run_once()
+    assert copy.copied
+
+
 # -- with real servers ----------------------------------------------------------------------------
 @pytest.fixture
 def store(tmp_path: Path) -> Iterator[Store]:

@@ -79,6 +79,15 @@ def test_a_later_alert_ends_a_failure() -> None:
     assert sender.send(TEXT).wait(20) and not sender.failure
 
 
+def test_an_alert_is_not_delivered_while_a_channel_lacks_it() -> None:
+    broken, working = [Sender('command', by_command(command), lambda level, text: None)
+                       for command in ('false', 'true')]
+    is_delivered = deliver([broken, working], Alert(TEXT, []))
+    assert working.send('later').wait(20)
+    wait_for(lambda: broken.failure, 'the failure')
+    assert not is_delivered()
+
+
 def test_only_working_channels_report_a_failing_one_and_only_once(tmp_path: Path) -> None:
     log: SimpleQueue[str] = SimpleQueue()
     broken, working = [

@@ -213,6 +213,14 @@ def test_a_share_need_not_sync_directories(new_server: NewServer, backup: Path, 
     assert restored.names() == 'page'
 
 
+@pytest.mark.parametrize('code', [errno.ENOSPC, errno.EROFS])
+def test_a_full_or_read_only_disk_is_not_taken_for_a_share(tmp_path: Path, code: int) -> None:
+    script = 'from neo.disk import fsync_path; fsync_path(".")'
+    done = subprocess.run([*failing_directory_syncs(tmp_path, code), sys.executable, '-c', script],
+                          capture_output=True, text=True, timeout=TIMEOUT)
+    assert done.returncode == 1 and os.strerror(code) in done.stderr
+
+
 def test_a_failed_sync_is_still_an_error(new_server: NewServer, tmp_path: Path) -> None:
     server = new_server('volume')
     server.wrapper = failing_directory_syncs(tmp_path, errno.EIO)

@@ -5,6 +5,7 @@ import pytest
 
 from ...configuration.conf_syntax import UsageError
 from ...configuration.options import MASTER, STORAGE
+from ...local import control
 from ...scripts.server_processes import parser
 from ...server import settings
 from ...server.volume import (AWAITS_RESTORE, MOVING, WAS_SET_ASIDE, Volume, is_mounted,
@@ -81,6 +82,20 @@ def test_only_variables_that_keep_quotes_get_a_warning(monkeypatch, tmp_path):
     monkeypatch.setenv('NEO_CLUSTER', '"main"')
     _, hints = settings.read(parser().parse_args([]))
     assert [hint.split()[0] for hint in hints] == ['NEO_DIR', 'NEO_CLUSTER']
+
+
+def test_commands_find_a_directory_that_keeps_its_quotes(monkeypatch, tmp_path):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv('NEO_DIR', '"data"')
+    assert control.default_directory() == 'data'
+    (tmp_path / '"data"').mkdir()
+    assert control.default_directory() == '"data"'
+
+
+def test_a_link_to_a_missing_disk_keeps_its_quotes(read, monkeypatch, tmp_path):
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / '"saved"').symlink_to('missing')
+    assert read(BACKUP='"saved"').backup.place == str(tmp_path / '"saved"')
 
 
 def test_the_directory_must_be_empty_or_its_own(tmp_path):
