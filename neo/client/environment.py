@@ -15,7 +15,7 @@ from ..cluster.addresses import USUAL_CLUSTER, with_master_port
 from ..cluster.quotes_and_comments import plain, understood
 from ..cluster.table.incomplete import ACCEPT, incomplete_in
 from ..cluster.table.timelines import REFRESHED
-from ..protocol.packets import DescribeSite, NextOid
+from ..protocol.packets import DescribeIdle, DescribeSite, NextOid
 from ..protocol.types import Incomplete
 from ..variables import check_secret_file, cleaned, is_quoted
 from .config import boolean
@@ -31,6 +31,7 @@ MASTERS = 'master_nodes', 'other-masters'
 DEFAULTS = {'name': USUAL_CLUSTER, 'server-sync': 'true'}
 # Plone's image has this variable.  A site sets it for its move to NEO.
 RELSTORAGE_READ_ONLY = 'RELSTORAGE_READ_ONLY'
+REPEAT_MOVE = 'Repeat it until it reports that the cluster has all transactions'
 FINISH_MOVE = ('Keep RELSTORAGE_DSN until the migration reports that the cluster has all'
                ' transactions')
 ALLOW_STAGING = 'allow-staging'         # the only key that `<NEOStorage>` does not have
@@ -82,19 +83,29 @@ def options(environment: Mapping[str, str], keys: Mapping[str, str] = {}) -> dic
     return found
 
 
+def ends_with_import(storage: Storage) -> bool:
+    """Return whether the last transaction is known to be copied, and not an application's."""
+    try:
+        idle = storage.internals.ask(DescribeIdle())
+    except RequestRefused:              # by NEO 2.2, which records no migration either
+        return False
+    # The primary vouches for no idle time while the source of an import may have more.
+    return bool(idle.last and not idle.until)
+
+
 def check_has_site(storage: Storage, environment: Mapping[str, str]) -> None:
     """Refuse a cluster to which the site has not finished moving.  Zope commits when it starts,
     which would fork the site.  A container that fails to start replaces no running one."""
     read_only = environment.get(RELSTORAGE_READ_ONLY, '').strip().lower()
-    if not read_only:
-        return
     try:
         report = storage.internals.ask(DescribeSite()).report
     except RequestRefused:
         return                          # an older release records no migration
-    if incomplete_in(report) is Incomplete.MIGRATION:
+    # Without that variable, the site may have gone live on this data long ago.
+    if incomplete_in(report) is Incomplete.MIGRATION and (read_only or ends_with_import(storage)):
         raise NEOStorageError('the application cannot start, because the migration into the cluster'
-                              ' has not finished. %s. %s' % (FINISH_MOVE, ACCEPT))
+                              ' has not finished. %s. %s'
+                              % (FINISH_MOVE if read_only else REPEAT_MOVE, ACCEPT))
     if read_only in ('1', 'true', 'yes', 'on') and not report.last_tid:
         raise NEOStorageError('the application cannot start, because the cluster is empty, and %s'
                               ' says that the site comes from RelStorage. %s. To begin a new site'

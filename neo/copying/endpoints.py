@@ -264,6 +264,11 @@ class Source(ABC):
         """Return who is known to be able to commit, and what to do about it, or ''."""
         return ''
 
+    @property
+    def is_backend_file(self) -> bool:
+        """Whether it is the RelStorage of a Zope file, which a running site probably uses."""
+        return False
+
     def unseen_writers(self) -> str:
         """Return a warning if `writers` cannot see all who may be able to commit, or ''."""
         return ''

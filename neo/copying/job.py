@@ -149,6 +149,9 @@ class Job:
         if plan.blobs and not plan.standby:
             if notice := copy_notice(self._source.facts().policies, policies, target.name):
                 notify(notice)
+        if not (plan.history or plan.refresh) and self._source.is_backend_file:
+            notify('later commits are not copied, and --no-history does not check for writers.'
+                   ' Switch only if all backends were read-only or stopped during this command')
         if plan.follow:                 # the report comes only when the site is down
             for text in self._source.left_behind():
                 notify(text)

@@ -16,6 +16,7 @@ from .cluster.state import DirectClusterSource
 from .cluster.target import ClusterTarget
 from .endpoints import Source, Target
 from .plan import Plan, Verification
+from .room import blob_cache_size
 from .transfers.base import Transfer
 from .transfers.history import HistoryCopy
 from .transfers.history_free import HistoryFreeExport
@@ -30,6 +31,7 @@ def source_at(uri: str, plan: Plan, console: Console) -> Source:
     """A cluster is recognized behind any wrapper."""
     opened = open_for_reading(uri, plan.checks_oids)
     if isinstance(getattr(opened.storage, 'internals', None), Internals):
+        opened.storage.internals.blobs.folder.keep_within(blob_cache_size())
         return cluster_source(opened, plan, console)
     if 'pgjsonb' in opened.kinds:
         return PGJsonbSource(opened, plan, console)

@@ -218,8 +218,9 @@ class BlobDir:
     def keep_within(self, limit):
         """Spare no recent file from now on.  That suits a program that opens each blob at once,
         and reads more of them within GRACE than its disk holds."""
-        self._limit = limit
-        self._is_strict = True
+        if not self._shared:            # other processes use its files
+            self._limit = limit
+            self._is_strict = True
 
     def make_room(self, size):
         """Remove cached files at once if the disk has no room for so many bytes."""

@@ -8,13 +8,12 @@ from transaction.interfaces import TransientError
 
 from ...backup.verifying.report import suspensions
 from ...cli.console import Console
-from ...client.exception import RequestRefused
+from ...client.environment import ends_with_import
 from ...cluster.table.facts import Facts
 from ...cluster.table.incomplete import is_partial
 from ...cluster.table.policies import POLICIES
 from ...history.facts import ClusterFacts
 from ...history.records import Past
-from ...protocol.packets import DescribeIdle
 from ...protocol.types import NO_BUCKETS, NO_POLICIES, HoldKind, Incomplete, Policies
 from ...protocol.versions import NEO_2_9
 from ..endpoints import Batch, Reader
@@ -113,12 +112,7 @@ class ClusterTarget(StorageTarget):
         return is_partial(self.client.incomplete())
 
     def ends_with_import(self) -> bool:
-        try:
-            idle = self.client.ask(DescribeIdle())
-        except RequestRefused:          # by NEO 2.2, which records no migration either
-            return False
-        # The primary vouches for no idle time while the source of an import may have more.
-        return bool(idle.last and not idle.until)
+        return self.client.retry(ends_with_import, self.client.storage)
 
     def may_pack_copy(self) -> bool:
         primary = self.client.retry(self.client.internals.access.ready).core.primary

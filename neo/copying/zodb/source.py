@@ -29,7 +29,7 @@ from .reader import SingleReader, StorageReader
 from .revision_lookups import FileLookup, Lookup, lookup_in
 from .sql_readers import RelStorageReader, unwrapped
 from .uris import OpenStorage, backend_settings
-from .writers import NOT_CHECKED, other_sessions, relstorage_writers
+from .writers import NOT_CHECKED, may_have_older_file, other_sessions, relstorage_writers
 
 # These serve the records of their FileStorage as they are, or only decompress them.
 TRANSPARENT = {'file', 'filestorage', 'blobstorage', 'zlibstorage', 'serverzlibstorage'}
@@ -70,6 +70,10 @@ class StorageSource(IteratedSource):
         logging.getLogger('ZEO.asyncio.client').addFilter(_is_not_of_prefetch)
         return reader_of(self._opened)
 
+    @property
+    def is_backend_file(self) -> bool:
+        return backend_settings(self._opened.uri) is not None
+
     def writers(self) -> str:
         backend = backend_settings(self._opened.uri)
         if backend is None:
@@ -82,11 +86,15 @@ class StorageSource(IteratedSource):
 
     def unseen_writers(self) -> str:
         backend = backend_settings(self._opened.uri)
-        if backend is None or not backend.is_read_only:
+        if backend is None:
             return ''
-        if 'postgresql' in self._opened.kinds and not backend.renames_sessions:
-            return ''
-        return NOT_CHECKED
+        if not backend.is_read_only:    # a Zope without a session connects again when it is used
+            return NOT_CHECKED
+        if 'postgresql' not in self._opened.kinds or backend.renames_sessions:
+            return NOT_CHECKED
+        with reading(self.name):
+            sessions = other_sessions(self.storage)
+        return NOT_CHECKED if may_have_older_file(backend, sessions) else ''
 
     def close(self) -> None:
         if self._lookup is not None:

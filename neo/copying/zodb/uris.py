@@ -169,9 +169,8 @@ def _configured(uri: str) -> Any:
         name = ''
         for factory in config.storages:
             _visit(factory, _avoid_replicas)
-            if zope_file.names_variable:
-                # That setting is for the backends, and stays on during the way back from NEO.
-                _visit(factory, _clear_read_only)
+            # That setting is for the backends, and stays on during the way back from NEO.
+            _visit(factory, _clear_read_only)
     else:
         config, _ = ZConfig.loadConfig(schema, path)
     for factory in config.databases + config.storages:

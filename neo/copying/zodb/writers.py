@@ -1,6 +1,7 @@
 """Whether the backends of a Zope file can still commit to their RelStorage
 (docs/design/migration.md, "A site in containers")."""
 import os
+import time
 from contextlib import closing
 from typing import NamedTuple
 
@@ -16,7 +17,8 @@ from .uris import BackendSettings
 WRITING = 'RS: Store'
 # A DSN can replace RelStorage's names, so any session of the site's role may be a backend's.
 SESSIONS = """SELECT pid, application_name, host(client_addr),
-        CAST(EXTRACT(EPOCH FROM now() - state_change) AS INTEGER)
+        CAST(EXTRACT(EPOCH FROM now() - state_change) AS INTEGER),
+        CAST(EXTRACT(EPOCH FROM now() - backend_start) AS FLOAT)
     FROM pg_stat_activity
     WHERE datname = current_database() AND pid <> pg_backend_pid()
         AND (usename = session_user OR left(application_name, 4) = 'RS: ')
@@ -32,9 +34,12 @@ class Session(NamedTuple):
     name: str
     address: str | None
     idle: int | None
+    age: float | None = None
 
     def __str__(self) -> str:
         text = 'session %d' % self.pid
+        if self.name and not self.name.startswith('RS: '):
+            text += ' (%s)' % self.name
         if self.address is not None:
             text += ' from ' + self.address
         if self.idle is not None:
@@ -63,7 +68,8 @@ def relstorage_writers(backend: BackendSettings, sessions: list[Session] | None)
         return ('this backend can still write to RelStorage. Deploy all backends with %s=on'
                 % RELSTORAGE_READ_ONLY)
     text = ('this backend can still write to RelStorage, because %s ignores %s. Put the line'
-            ' `read-only $(%s)` into its <relstorage> section, and restart all backends with %s=on'
+            ' `read-only $(%s)` into its <relstorage> section, in place of any other `read-only`,'
+            ' and restart all backends with %s=on'
             % (backend.path, *[RELSTORAGE_READ_ONLY] * 3))
     if variable or sessions is None:
         return text
@@ -71,6 +77,12 @@ def relstorage_writers(backend: BackendSettings, sessions: list[Session] | None)
     if not sessions:
         return ''
     return '%s, or stop them all. PostgreSQL has %s' % (text, _listed(sessions))
+
+
+def may_have_older_file(backend: BackendSettings, sessions: list[Session]) -> bool:
+    """Return whether a session began before the file's last change, which its process may lack."""
+    changed = time.time() - os.stat(backend.path).st_mtime
+    return any(session.age is not None and session.age > changed for session in sessions)
 
 
 def _other_writers(sessions: list[Session]) -> str:

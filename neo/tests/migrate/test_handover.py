@@ -12,8 +12,11 @@ import pytest
 import ZODB.config
 from persistent.mapping import PersistentMapping
 
+from ...client.exception import NEOStorageError
+from ...client.Storage import Storage
 from ...copying.zodb.uris import backend_settings
 from ...copying.zodb.writers import LISTED, WRITING, relstorage_writers
+from ...copying.zodb.writers import Session, relstorage_writers
 from ..advice import advised
 from ..commands import Command, run_command
 from ..daemons import Cluster, wait_for
@@ -167,7 +170,7 @@ def test_a_site_without_the_variable_moves_while_zope_is_stopped(new_site: Any) 
     site.wait_until_stopped()
     process.signal(signal.SIGINT)
     done = process.finish()
-    assert done.returncode == 0 and 'not checked: whether' not in done.stderr, done.stderr
+    assert done.returncode == 0 and 'not checked: whether' in done.stderr, done.stderr
     assert on_neo() == pages
 
 
@@ -299,3 +302,58 @@ def test_a_site_that_has_switched_is_left_alone(copied: Any) -> None:
     assert 'truncate' not in site.refusal()
     assert 'migration' not in site.cluster.ctl('print', 'summary')[0]
     assert on_neo() == pages
+
+
+def test_only_a_site_that_has_gone_live_starts_on_a_marked_copy(new_site: Any) -> None:
+    site = new_site('postgresql')
+    site.edit()
+    with closing(site.store.create_database()) as zope:
+        edit(zope)
+        site.refusal()
+    with pytest.raises(NEOStorageError, match='Repeat it until'):
+        on_neo()
+    with closing(ZODB.DB(Storage(site.cluster.masters, 'main'))) as application:
+        edit(application)
+    assert on_neo()
+
+
+def test_a_backend_may_have_read_the_file_before_its_correction(
+        new_site: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+    site = new_site('postgresql')
+    site.edit()
+    site.configure('read-only false')
+    monkeypatch.setenv(VARIABLE, 'on')
+    with closing(site.store.create_database()) as backend:
+        read(backend)
+        assert 'in place of any other `read-only`' in site.refusal()
+        site.configure(LINE)
+        assert 'not checked: whether' in run_command('neomigrate', '-s', site.uri).stderr
+    site.wait_until_stopped()
+    with closing(ZODB.DB(ZODB.config.storageFromString(
+            site.store.config.read_text().replace('<relstorage>', '<relstorage>\nread-only on')))):
+        done = run_command('neomigrate', '-s', site.uri)
+    assert done.returncode == 0 and 'not checked: whether' not in done.stderr
+
+
+def test_a_session_that_is_no_backend_has_its_name() -> None:
+    assert str(Session(7, 'pg_dump', None, None)) == 'session 7 (pg_dump)'
+    for name in 'RS: Store', '':
+        assert str(Session(7, name, None, None)) == 'session 7'
+
+
+def test_a_copy_without_history_says_that_it_sees_no_writers(new_site: Any) -> None:
+    site = new_site('postgresql')
+    site.edit()
+    done = run_command('neomigrate', '-s', site.uri, '--no-history')
+    assert done.returncode == 0 and 'does not check for writers' in done.stderr
+
+
+def test_the_way_back_into_a_file_that_is_read_only(new_site: Any) -> None:
+    site = new_site('postgresql')
+    pages = site.edit()
+    site.move()
+    back = new_site('postgresql', 'back')
+    back.configure('read-only true')
+    succeed('neomigrate', '-d', back.uri)
+    with closing(back.store.create_database()) as backend:
+        assert read(backend) == pages
