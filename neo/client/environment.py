@@ -70,6 +70,9 @@ def options(environment: Mapping[str, str], keys: Mapping[str, str] = {}) -> dic
             text = defaults[key]
         if text:
             try:
+                if '-----BEGIN ' in text:
+                    raise ValueError('it contains a key or certificate: save that in a file, and'
+                                     ' set the variable to the path')
                 if key.endswith('secret-file') and name != key:
                     check_secret_file(text)
                 if key in MASTERS:

@@ -18,6 +18,7 @@ HOSTNAME = '${hostname}'
 REFERENCE = re.compile(r'(\$?)\$\{hostname\}')      # a second $ makes it literal
 TLS, SECRET = ('ca', 'cert', 'key'), 'secret-file'
 CREDENTIALS = *TLS, SECRET
+SECRET_FILES = SECRET, 'smtp-password-file', 'database-password-file'
 CHECK_CONFIG = 'check the configuration, show each value and its source, and exit'
 # neosimple repeats NEO_CERT here: that certificate is not one for a node.
 NEOSIMPLE_CERT = 'NEOSIMPLE_CERT'
@@ -91,7 +92,7 @@ class Settings(Layer):
             return None
         text, source, written = self[key]
         try:
-            if key == SECRET and self[key].is_variable:
+            if key in SECRET_FILES and self[key].is_variable:
                 check_secret_file(text)
             return convert(text) if written is None else understood(convert, text)
         except ValueError as error:
@@ -218,7 +219,7 @@ def environment(keys: Iterable[str], hostname: str) -> Layer:
     found = {}
     for key in keys:
         text = os.environ.get(variable(key), '').strip()
-        if key not in NAMES:
+        if key not in NAMES and not os.path.lexists(expanded(key, text, hostname)):
             text = cleaned(text)
         if '-----BEGIN ' in text:
             raise UsageError('%s contains a key or certificate: save that in a file, and set the'

@@ -192,7 +192,9 @@ def hands_over(options: argparse.Namespace) -> bool:
     """Return whether a site's backends switch to the destination next."""
     if options.refresh or options.no_history:       # those make copies for other uses
         return False
-    return any(map(backend_settings, (options.source, options.destination)))
+    # An export into any other Zope file may be a regular copy of a cluster that stays online.
+    destination = backend_settings(options.destination)
+    return bool(backend_settings(options.source) or destination and destination.names_variable)
 
 
 def plan_of(options: argparse.Namespace) -> Plan:

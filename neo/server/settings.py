@@ -18,7 +18,7 @@ from ..configuration.option_values import address, path, time_to_keep
 from ..configuration.options import ADMIN, JSON, MASTER, STORAGE, Option
 from ..local import control
 from ..local.control import TO_ADMIN, TO_PAGE, TO_STORAGE
-from ..runtime.network.address_families import has_only_ipv6
+from ..runtime.network.address_families import has_ipv6, has_only_ipv6
 from ..runtime.network.host_addresses import Address
 from ..runtime.security.protection import protection
 from ..runtime.security.tls import ONLY
@@ -294,7 +294,7 @@ def _default_bind(advertise: str | None) -> str:
     """Where IPv4 works, IPv6 stays closed: a firewall may cover only one of them."""
     if not advertise:
         return '127.0.0.1'
-    if advertise.startswith('[') or has_only_ipv6():
+    if has_only_ipv6() or (advertise.startswith('[') and has_ipv6()):
         return '[::]'
     return '0.0.0.0'
 

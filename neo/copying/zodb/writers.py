@@ -15,6 +15,7 @@ from .uris import BackendSettings
 
 # A process keeps the connection of its first commit.  A read-only one has none.
 WRITING = 'RS: Store'
+RELSTORAGE = 'RS: '             # how it begins the names of its sessions
 # A DSN can replace RelStorage's names, so any session of the site's role may be a backend's.
 SESSIONS = """SELECT pid, application_name, host(client_addr),
         CAST(EXTRACT(EPOCH FROM now() - state_change) AS INTEGER),
@@ -38,7 +39,7 @@ class Session(NamedTuple):
 
     def __str__(self) -> str:
         text = 'session %d' % self.pid
-        if self.name and not self.name.startswith('RS: '):
+        if self.name and not self.name.startswith(RELSTORAGE):
             text += ' (%s)' % self.name
         if self.address is not None:
             text += ' from ' + self.address
@@ -71,9 +72,13 @@ def relstorage_writers(backend: BackendSettings, sessions: list[Session] | None)
             ' `read-only $(%s)` into its <relstorage> section, in place of any other `read-only`,'
             ' and restart all backends with %s=on'
             % (backend.path, *[RELSTORAGE_READ_ONLY] * 3))
-    if variable or sessions is None:
+    if variable:
         return text
+    if sessions is None:
+        return text + '. If all of them are stopped, `read-only true` is enough'
     # The site does not use the variable, and moves while Zope is stopped.
+    if not backend.renames_sessions:    # the others belong to a pooler, a monitor or a person
+        sessions = [session for session in sessions if session.name.startswith(RELSTORAGE)]
     if not sessions:
         return ''
     return '%s, or stop them all. PostgreSQL has %s' % (text, _listed(sessions))

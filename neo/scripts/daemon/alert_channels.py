@@ -1,5 +1,6 @@
 """Delivers alerts by running a command or sending email."""
 import os
+import re
 import shutil
 import smtplib
 import ssl
@@ -25,10 +26,12 @@ from ...cluster.formatting import printable
 from ...configuration.options import IMPLICIT, NO_TLS, STARTTLS, UsageError
 from ...protocol.types import Delivery
 from ...saved_files import normalized_path, read_normalized
+from ...variables import QUOTES
 
 TIMEOUT = 60.0                 # for a command or a mail server
 PAUSES = 10.0, 60.0, 600.0      # before each retry
 CAUSE = 400                     # characters of a failure in the status
+TOKEN = re.compile(r'[\w-]{16,}')       # in a command, such a word may be a secret
 Log = Callable[[int, str], None]
 # Sends a text, or raises Failed.  If only some recipients were refused, it returns which.
 Channel = Callable[[str], str | None]
@@ -42,7 +45,18 @@ class Failed(Exception):
 def by_command(command: str) -> Channel:
     """Return a channel that runs a shell command, with the text on stdin and its first line in
     NEO_ALERT."""
-    return lambda text: _run(['/bin/sh', '-c', command], text)
+    def send(text: str) -> None:
+        try:
+            _run(['/bin/sh', '-c', command], text)
+        except Failed as error:
+            # The shell quotes what it cannot run, and the status page has no login.
+            message = str(error)
+            for token in sorted(TOKEN.findall(command), key=len, reverse=True):
+                message = message.replace(token, '***')
+            if command[:1] in QUOTES and command.endswith(command[0]):
+                message += '. NEO_ALERT_COMMAND has quotes around it, which an env file keeps'
+            raise Failed(message) from None
+    return send
 
 
 def by_mail(options: Namespace, log: Log) -> Channel:

@@ -11,6 +11,7 @@ from typing import Any
 import pytest
 import ZODB.config
 from persistent.mapping import PersistentMapping
+from ZODB.utils import u64
 
 from ...client.exception import NEOStorageError
 from ...client.Storage import Storage
@@ -64,6 +65,12 @@ class Site:
                 'SELECT 1 FROM pg_stat_activity WHERE datname = current_database()'
                 " AND pid <> pg_backend_pid() AND usename = user AND application_name <>"
                 " 'neomigrate'"), 'the end of the backend')
+
+    def wait_for_copy(self) -> None:
+        """Ask PostgreSQL, because the `lastTransaction` of an open RelStorage can be stale."""
+        (last,), = self.store.execute('SELECT max(tid) FROM transaction')
+        client = self.cluster.client()
+        wait_for(lambda: u64(client.lastTransaction()) == last, 'the copy')
 
     def move(self) -> str:
         return succeed('neomigrate', '-s', self.uri)
@@ -142,7 +149,7 @@ def test_a_file_that_ignores_the_variable(kind: str, new_site: Any,
 def test_a_database_that_shows_no_sessions_has_to_be_read_only(new_site: Any) -> None:
     site = new_site('sqlite')
     site.edit()
-    assert 'Put the line' in site.refusal()
+    assert '`read-only true` is enough' in site.refusal()
     site.configure('read-only true')
     site.move()
 
@@ -158,12 +165,10 @@ def test_a_site_without_the_variable_moves_while_zope_is_stopped(new_site: Any) 
             errors = process.output.with_name('errors')
             wait_for(lambda: 'following: ' in errors.read_text(), 'it follows')
             assert 'before you switch: this backend can still write' in errors.read_text()
-            wait_for(lambda: site.cluster.client().lastTransaction() == zope.lastTransaction(),
-                     'the copy')
+            site.wait_for_copy()
             edit(zope)                  # the round that copies this begins after the first one
             pages = read(zope)
-            wait_for(lambda: site.cluster.client().lastTransaction() == zope.lastTransaction(),
-                     'the next round')
+            site.wait_for_copy()
         except BaseException:
             process.kill()
             raise

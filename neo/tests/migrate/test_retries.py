@@ -181,3 +181,10 @@ def test_following_outlasts_an_outage(store: Store, arguments: list[str]) -> Non
         raise
     done = process.finish()
     assert done.returncode == 0 and 'has all 3 transactions' in done.stdout, done.stderr
+
+
+def test_a_cluster_that_is_named_by_a_uri_keeps_within_the_room(tmp_path: Path,
+                                                                disk: SmallDisk) -> None:
+    with Store('cluster', tmp_path / 'source') as source, Cluster() as cluster:
+        upload(source, *[MiB] * 100)
+        succeed('neomigrate', '-s', source.uri, '-d', cluster.masters, '-c', cluster.name)

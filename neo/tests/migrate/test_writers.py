@@ -10,6 +10,7 @@ OF_IMAGE = FROZEN._replace(is_read_only=False)
 OWN = OF_IMAGE._replace(names_variable=False)
 READER = Session(1, 'RS: Load', '10.0.0.1', 5)
 WRITER = Session(2, WRITING, None, None)
+POOLER = Session(3, '', None, None)
 ADD_LINE = 'restart all backends with RELSTORAGE_READ_ONLY=on'
 DEPLOY = 'Deploy all backends with RELSTORAGE_READ_ONLY=on'
 
@@ -23,7 +24,9 @@ DEPLOY = 'Deploy all backends with RELSTORAGE_READ_ONLY=on'
     (OF_IMAGE, 'on', [], ADD_LINE),
     (OWN, 'on', [], ADD_LINE),
     (OWN, 'off', [], ADD_LINE),
-    (OWN, '', None, ADD_LINE),
+    (OWN, '', None, '`read-only true` is enough'),
+    (OWN, '', [POOLER], ''),
+    (OWN._replace(renames_sessions=True), '', [POOLER], 'pg_terminate_backend(3);`'),
     (OWN, '', [READER], 'pg_terminate_backend(1);`'),
     (OWN, '', [], ''),
 ])

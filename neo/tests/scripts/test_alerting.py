@@ -31,6 +31,17 @@ def test_by_a_command(tmp_path: Path) -> None:
         by_command('echo no way >&2; exit 3')(TEXT)
 
 
+@pytest.mark.parametrize('command, has_quotes', [
+    (r'"true -d \"$NEO_ALERT\" https://chat.invalid/%s"', True),
+    ('"true" https://chat.invalid/hook?room=1&access-token=%s; wait; false', False),
+    ('echo %s >&2; exit 1', False)])
+def test_a_failure_hides_the_tokens_of_the_command(command: str, has_quotes: bool) -> None:
+    with pytest.raises(Failed) as failure:
+        by_command(command % ('hush' * 4))(TEXT)
+    assert '***' in str(failure.value) and 'hush' not in str(failure.value)
+    assert ('has quotes' in str(failure.value)) == has_quotes
+
+
 def test_only_an_alert_that_arrived_counts_as_delivered() -> None:
     log: SimpleQueue[str] = SimpleQueue()
     sender = Sender('command', by_command('grep -q WARNING'), lambda level, text: log.put(text))

@@ -7,8 +7,10 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from ZConfig import ConfigurationError
 
 from neo.client import environment
+from neo.configuration import option_sources
 from neo.configuration.options import ADMIN, DAEMONS, MASTER, STORAGE, UsageError, options_of, read
 from neo.scripts import neoadmin, neobackup, neoctl, neomigrate, neostorage
 
@@ -52,7 +54,8 @@ def rows(output: str) -> dict[str, tuple[str, str]]:
 def test_every_key_means_the_same_as_a_variable(daemon: str,
                                                 monkeypatch: pytest.MonkeyPatch) -> None:
     texts = dict(re.findall(r'(?m)^([\w-]+) = (.*)', commented_in()))
-    texts['secret-file'] = 'h.secret'   # as a variable, it has to exist
+    for key in 'secret-file', 'smtp-password-file', 'database-password-file':
+        texts[key] = 'h.secret'         # as a variable, it has to exist
     Path('all.conf').write_text('[%s]\n' % daemon[3:] + ''.join(
         '%s = %s\n' % (it.key, texts[it.key]) for it in options_of(daemon) if it.in_file))
     from_file = parsed(daemon, '-f all.conf')
@@ -116,7 +119,8 @@ def test_hints(typed: str, hint: str, export: Export, capsys: Capture) -> None:
     (neostorage.main, '', 'NEO_DATABASE_PASSWORD_FILE=h.secret', 'SQLite has no password'),
     (neostorage.main, '-d neo:hush@db', 'NEO_DATABASE_PASSWORD_FILE=h.secret', 'a password too'),
     (neostorage.main, '-d neo@db', 'NEO_DATABASE_PASSWORD_FILE=ctl.conf', 'must contain one line'),
-    (neostorage.main, '-d neo@db', 'NEO_DATABASE_PASSWORD_FILE=no.such', 'no.such: No such file'),
+    (neostorage.main, '-d neo@db', 'NEO_DATABASE_PASSWORD_FILE=no.such', 'FILE: cannot open'),
+    (neoadmin.main, '', 'NEO_SMTP_PASSWORD_FILE=hush', 'FILE: cannot open'),
     (neoadmin.main, '', 'NEO_SMTP=h', '(set by NEO_SMTP)'),
     (neoadmin.main, '', 'NEO_KEY="-----BEGIN hush"', 'NEO_KEY contains a key or certificate'),
     (neoctl.main, '', 'NEO_ADMIN=h:x', "NEO_ADMIN: 'h:x' is not an address"),
@@ -320,3 +324,16 @@ def test_storages_and_applications_share_neo_wait(export: Export, value: str, se
     export('NEO_CLUSTER=c NEO_MASTERS=m:1 NEO_WAIT=' + value)
     assert read(STORAGE, '', []).wait == seconds
     assert environment.options(os.environ).get('wait') is waits
+
+
+def test_a_quoted_directory_of_a_host_is_kept(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv('NEO_DIR', '"data-${hostname}"')
+    Path('"data-one"').mkdir()
+    assert option_sources.environment(['dir'], 'one')['dir'].text == '"data-one"'
+    assert option_sources.environment(['dir'], 'two')['dir'].text == 'data-two'
+
+
+def test_a_backend_does_not_show_a_key_in_place_of_its_file() -> None:
+    with pytest.raises(ConfigurationError, match='^NEO_KEY: it contains a key') as refusal:
+        environment.options({'NEO_MASTERS': 'neo', 'NEO_KEY': '-----BEGIN hush'})
+    assert 'hush' not in str(refusal.value)

@@ -265,6 +265,13 @@ def test_a_network_with_only_ipv6(on_ipv6: Server, link_local: bool, capfd: Outp
     assert 'NEO_BIND: 0.0.0.0 is only for IPv4' in said
 
 
+def test_a_host_forwards_ipv6_to_a_container_without_it(on_ipv6: Server) -> None:
+    subprocess.run([*on_ipv6.wrapper, 'sh', '-c',
+                    'echo 1 > /proc/sys/net/ipv6/conf/all/disable_ipv6'], check=True)
+    on_ipv6.variables['ADVERTISE'] = '[fd00::1]'
+    on_ipv6.start().wait_status('not backed up')
+
+
 def test_a_name_with_only_ipv6_beside_ipv4(on_ipv6: Server) -> None:
     add_ipv4(on_ipv6, '10.83.0.1/24')
     on_ipv6.start().wait_log('set NEO_BIND to [::]:10000')
