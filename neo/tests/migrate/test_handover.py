@@ -16,8 +16,7 @@ from ZODB.utils import u64
 from ...client.exception import NEOStorageError
 from ...client.Storage import Storage
 from ...copying.zodb.uris import backend_settings
-from ...copying.zodb.writers import LISTED, WRITING, relstorage_writers
-from ...copying.zodb.writers import Session, relstorage_writers
+from ...copying.zodb.writers import LISTED, WRITING, Session, relstorage_writers
 from ..advice import advised
 from ..commands import Command, run_command
 from ..daemons import Cluster, wait_for

@@ -188,3 +188,21 @@ def test_a_cluster_that_is_named_by_a_uri_keeps_within_the_room(tmp_path: Path,
     with Store('cluster', tmp_path / 'source') as source, Cluster() as cluster:
         upload(source, *[MiB] * 100)
         succeed('neomigrate', '-s', source.uri, '-d', cluster.masters, '-c', cluster.name)
+
+
+@pytest.mark.release
+@pytest.mark.timeout(900)
+def test_a_single_run_gives_up_on_a_lost_cluster(store: Store) -> None:
+    """That takes five minutes, or ten if a commit was in progress."""
+    upload(store, *[4 * MiB] * 30)
+    with Cluster() as cluster:
+        process = Command('neomigrate', '-s', store.uri, '-d', cluster.masters, '-c', cluster.name)
+        try:
+            wait_for_line(process, 'copying')
+            cluster.kill()
+            wait_for(lambda: not process.runs, 'the end of the command', deadline=800)
+        except BaseException:
+            process.kill()
+            raise
+    done = process.finish()
+    assert done.returncode == 1 and 'trying again' in done.stderr, done.stderr
