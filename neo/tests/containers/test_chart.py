@@ -88,7 +88,8 @@ def test_server_and_application_accept_their_variables(
     ports = {port for _, port in server.addresses}
     assert {port['port'] for port in found['Service']['spec']['ports']} == ports
 
-    application = environment.options(found['ConfigMap']['data'])
+    mounted = {'NEO_SECRET_FILE': os.devnull}       # the file has to exist
+    application = environment.options(found['ConfigMap']['data'] | mounted)
     assert application['name'] == server.cluster == 'site'
     assert application['master_nodes'] == 'neo-0.neo:10000 neo-1.neo:10000 neo-2.neo:10000'
 
