@@ -192,9 +192,11 @@ def hands_over(options: argparse.Namespace) -> bool:
     """Return whether a site's backends switch to the destination next."""
     if options.refresh or options.no_history:       # those make copies for other uses
         return False
+    if backend_settings(options.source):
+        return True
     # An export into any other Zope file may be a regular copy of a cluster that stays online.
     destination = backend_settings(options.destination)
-    return bool(backend_settings(options.source) or destination and destination.names_variable)
+    return destination is not None and (destination.names_variable or destination.is_read_only)
 
 
 def plan_of(options: argparse.Namespace) -> Plan:

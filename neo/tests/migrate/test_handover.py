@@ -358,6 +358,16 @@ def test_the_way_back_into_a_file_that_is_read_only(new_site: Any) -> None:
     site.move()
     back = new_site('postgresql', 'back')
     back.configure('read-only true')
+    with closing(ZODB.config.storageFromString(ON_NEO)):
+        done = run_command('neomigrate', '-d', back.uri)
+    assert done.returncode == 1 and 'Do not switch yet' in done.stderr, done.stdout
     succeed('neomigrate', '-d', back.uri)
     with closing(back.store.create_database()) as backend:
         assert read(backend) == pages
+
+
+def test_an_online_cluster_is_exported_into_a_writable_file(new_site: Any) -> None:
+    site = new_site('sqlite')
+    with closing(ZODB.DB(ZODB.config.storageFromString(ON_NEO))) as backend:
+        edit(backend)
+        assert 'has all' in succeed('neomigrate', '-d', site.uri)
