@@ -90,7 +90,7 @@ def ends_with_import(storage: Storage) -> bool:
     """Return whether the last transaction is known to be copied, and not an application's."""
     try:
         idle = storage.internals.ask(DescribeIdle())
-    except RequestRefused:              # by NEO 2.2, which records no migration either
+    except RequestRefused:              # by a release before NEO 2.7
         return False
     # The primary vouches for no idle time while the source of an import may have more.
     return bool(idle.last and not idle.until)

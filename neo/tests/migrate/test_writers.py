@@ -1,8 +1,13 @@
 """What a Zope file, the environment and PostgreSQL's sessions say about the writers of a site."""
+import os
+import time
+from pathlib import Path
+
 import pytest
 
 from ...copying.zodb.uris import BackendSettings
-from ...copying.zodb.writers import LISTED, WRITING, Session, relstorage_writers
+from ...copying.zodb.writers import (LISTED, WRITING, Session, may_have_older_file,
+                                     relstorage_writers)
 
 FROZEN = BackendSettings('zope.conf', is_read_only=True, names_variable=True,
                          renames_sessions=False)
@@ -41,3 +46,14 @@ def test_a_long_list_of_sessions_is_cut() -> None:
     sessions = [WRITER._replace(pid=pid) for pid in range(1, LISTED + 2)]
     assert 'session %d; and 1 more.' % LISTED in relstorage_writers(FROZEN, sessions)
     assert 'more' not in relstorage_writers(FROZEN, sessions[1:])
+
+
+def test_only_a_session_from_before_the_change_may_have_the_older_file(tmp_path: Path) -> None:
+    path = tmp_path / 'zope.conf'
+    path.touch()
+    changed = time.time() - 3600
+    os.utime(path, (changed, changed))
+    backend = FROZEN._replace(path=str(path))
+    newer = READER._replace(age=60.0)
+    assert not may_have_older_file(backend, [newer, WRITER])        # PostgreSQL hides its age
+    assert may_have_older_file(backend, [newer, READER._replace(age=7200.0)])

@@ -1,0 +1,121 @@
+"""On which results of a migration <NEOStorageFromEnvironment/> starts."""
+from collections.abc import Iterator
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+import ZODB.config
+
+from ...client.exception import NEOStorageError
+from ...protocol.versions import NEO_2_6, OLDER
+from ...scripts import neomigrate
+from ..backup.sites import run, succeeds
+from ..daemons import Cluster
+from ..former import Releases
+from .test_backends import ON_NEO
+
+VARIABLE = 'RELSTORAGE_READ_ONLY'
+
+
+def start() -> None:
+    ZODB.config.storageFromString(ON_NEO).close()
+
+
+def commit(cluster: Cluster) -> None:
+    with closing(ZODB.DB(cluster.client())) as application, application.transaction() as connection:
+        connection.root()['page'] = 'edited'
+
+
+def migrate(cluster: Cluster, directory: Path, *options: str) -> None:
+    source = str(directory / 'Data.fs')
+    ZODB.DB(source).close()
+    status, said = run('-s', source, '-d', cluster.masters, '-c', cluster.name, *options,
+                       main=neomigrate.main)
+    assert status == 0, said
+
+
+def mark_unfinished(cluster: Cluster) -> None:
+    with closing(cluster.client()) as client:
+        client.internals.imports.report_migration(finished=False)
+
+
+@pytest.fixture
+def cluster(monkeypatch: pytest.MonkeyPatch) -> Iterator[Cluster]:
+    with Cluster(name='main', admin=True) as cluster:
+        cluster.wait_running()
+        monkeypatch.setenv('NEO_MASTERS', cluster.masters)
+        monkeypatch.delenv(VARIABLE, raising=False)
+        yield cluster
+
+
+def test_each_stage_of_a_move(cluster: Cluster, tmp_path: Path,
+                              monkeypatch: pytest.MonkeyPatch) -> None:
+    start()
+    monkeypatch.setenv(VARIABLE, 'on')
+    with pytest.raises(NEOStorageError, match='the cluster is empty'):
+        start()
+    migrate(cluster, tmp_path)
+    for value in 'on', '':
+        monkeypatch.setenv(VARIABLE, value)
+        start()
+    mark_unfinished(cluster)
+    for value, advice in ('on', 'Keep RELSTORAGE_DSN'), ('', 'Repeat it until'):
+        monkeypatch.setenv(VARIABLE, value)
+        with pytest.raises(NEOStorageError, match=advice):
+            start()
+    output, status = cluster.ctl('resume', '--accept-data', '-y')
+    assert status == 0, output
+    start()
+
+
+def test_a_copy_without_history_is_open(cluster: Cluster, tmp_path: Path) -> None:
+    migrate(cluster, tmp_path, '--no-history')
+    start()
+
+
+def test_a_site_that_went_live_too_early_starts_after_a_restore(cluster: Cluster,
+                                                                tmp_path: Path) -> None:
+    migrate(cluster, tmp_path)
+    mark_unfinished(cluster)
+    with closing(cluster.client()) as client:
+        migrated = client.lastTransaction()
+    commit(cluster)
+    start()
+    arguments = tmp_path / 'backup', '-m', cluster.masters, '-c', cluster.name
+    succeeds(*arguments)
+    output, status = cluster.ctl('truncate', '0x' + migrated.hex(), '-y')
+    assert status == 0, output
+    cluster.wait_running()
+    start()
+    succeeds('--restore', *arguments)
+    start()
+
+
+@pytest.mark.release
+@pytest.mark.parametrize('version', OLDER)
+def test_an_older_cluster_is_open_after_a_move(version: int, tmp_path: Path,
+                                               monkeypatch: pytest.MonkeyPatch) -> None:
+    with Cluster(name='main', admin=True, spawn=Releases(version)) as cluster:
+        cluster.wait_running()
+        monkeypatch.setenv('NEO_MASTERS', cluster.masters)
+        monkeypatch.delenv(VARIABLE, raising=False)
+        start()
+        migrate(cluster, tmp_path)
+        start()
+        mark_unfinished(cluster)
+        commit(cluster)
+        start()
+
+
+def test_before_2_7_only_the_variable_closes_a_copy(tmp_path: Path,
+                                                    monkeypatch: pytest.MonkeyPatch) -> None:
+    with Cluster(name='main', admin=True, spawn=Releases(NEO_2_6)) as cluster:
+        cluster.wait_running()
+        monkeypatch.setenv('NEO_MASTERS', cluster.masters)
+        monkeypatch.delenv(VARIABLE, raising=False)
+        migrate(cluster, tmp_path)
+        mark_unfinished(cluster)
+        start()
+        monkeypatch.setenv(VARIABLE, 'on')
+        with pytest.raises(NEOStorageError, match='Keep RELSTORAGE_DSN'):
+            start()
