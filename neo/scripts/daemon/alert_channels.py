@@ -53,7 +53,8 @@ def by_command(command: str) -> Channel:
             message = str(error)
             for token in sorted(TOKEN.findall(command), key=len, reverse=True):
                 message = message.replace(token, '***')
-            if command[:1] in QUOTES and command.endswith(command[0]):
+            has_quotes = command[:1] in QUOTES and command.endswith(command[0])
+            if has_quotes and 'not found' in message:
                 message += '. NEO_ALERT_COMMAND has quotes around it, which an env file keeps'
             raise Failed(message) from None
     return send

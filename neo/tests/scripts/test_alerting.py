@@ -34,7 +34,7 @@ def test_by_a_command(tmp_path: Path) -> None:
 @pytest.mark.parametrize('command, has_quotes', [
     (r'"true -d \"$NEO_ALERT\" https://chat.invalid/%s"', True),
     ('"true" https://chat.invalid/hook?room=1&access-token=%s; wait; false', False),
-    ('echo %s >&2; exit 1', False)])
+    ('"sh" -c "echo %s >&2; exit 1"', False)])
 def test_a_failure_hides_the_tokens_of_the_command(command: str, has_quotes: bool) -> None:
     with pytest.raises(Failed) as failure:
         by_command(command % ('hush' * 4))(TEXT)
