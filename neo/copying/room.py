@@ -19,6 +19,13 @@ def blob_cache_size() -> int:
     return max(1, min(LARGEST_CACHE, int(free * CACHE_SHARE)))
 
 
+def is_full() -> bool:
+    try:
+        return not shutil.disk_usage(gettempdir()).free
+    except OSError:
+        return False
+
+
 def lacks_room(error: BaseException | None) -> bool:
     """Return whether this error, or its cause, comes from a full disk of this machine."""
     while error is not None:

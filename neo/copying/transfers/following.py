@@ -5,11 +5,14 @@ A pack keeps the tids, and each object's revision that was current at the pack t
 removes, the transactions above the last copied one complete the copy.  They only need to belong to
 the same history.
 """
+import errno
 import io
+import os
 import time
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
+from tempfile import gettempdir
 from typing import TypeVar
 
 from ZODB.POSException import POSError
@@ -20,7 +23,7 @@ from ...cluster.ids import tid_text
 from ...history.errors import Interrupted, MigrationError
 from ..errors import Differ, SourcePacked, reading, retry_notice
 from ..patience import GaveUp
-from ..room import lacks_room
+from ..room import is_full, lacks_room, room_advice
 from .base import never
 from .history import HistoryCopy
 from .same_history import Comparison, RecentObjects, compare_tail
@@ -90,7 +93,7 @@ class Following:
         began = time.monotonic()
         try:
             if self._has_caught_up:
-                behind = self._repeat(self.catch_up, _is_no_outage)
+                behind = self._repeat(self.catch_up, _is_removal)
             else:
                 behind = self._retry()
             if not self._has_adopted:
@@ -98,8 +101,7 @@ class Following:
         except Differ:
             raise
         except FAILURES as error:
-            # An outage ends by itself, but a disk does not grow.
-            if not self._has_caught_up or lacks_room(error):
+            if not self._has_caught_up:
                 raise
             self._note_failure(error)
             return 0
@@ -119,7 +121,8 @@ class Following:
             return
         now = time.monotonic()
         if str(error) != self._reported or now >= self._reported_at + REMINDER:
-            self._notify(retry_notice(error))
+            advice = '. ' + room_advice() if lacks_room(error) else ''
+            self._notify(retry_notice(error) + advice)
             self._reported = str(error)
             self._reported_at = now
         time.sleep(OUTAGE_PAUSE)
@@ -155,7 +158,7 @@ class Following:
         return self._repeat(self.catch_up, lambda error: True)
 
     def _despite_packs(self, step: Callable[[], object]) -> None:
-        self._repeat(step, lambda error: isinstance(error, SourcePacked))
+        self._repeat(step, _is_removal)
 
     def _repeat(self, step: Callable[[], T], may_pass: Callable[[Exception], bool]) -> T:
         """Repeat the step after the errors that `may_pass`: after a pack, different data is read.
@@ -171,7 +174,7 @@ class Following:
                 if self._copy.last > furthest:
                     furthest = self._copy.last
                     seen.clear()
-                is_removal = isinstance(error, SourcePacked)
+                is_removal = _is_removal(error)
                 if not may_pass(error) or str(error) in seen:
                     raise
                 seen.add(str(error))
@@ -203,6 +206,9 @@ class Following:
         if behind >= MANY or behind and not self._is_current:
             self._progress.status('following: %s behind' % count(behind, 'transaction'))
         if behind:
+            if is_full() and self._source.is_backend_file:
+                # RelStorage would wait forever for the lock file of a blob.
+                raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC), gettempdir())
             self._copy_from(first, behind)
         if copy.to_check:               # also what an interrupt has left
             copy.check()
@@ -269,6 +275,5 @@ class Following:
                       % (self._target.name, tid_text(self._copy.last)))
 
 
-def _is_no_outage(error: Exception) -> bool:
-    """A full blob cache may have room again once its cleaner has run."""
-    return isinstance(error, SourcePacked) or lacks_room(error)
+def _is_removal(error: Exception) -> bool:
+    return isinstance(error, SourcePacked)

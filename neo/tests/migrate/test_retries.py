@@ -145,17 +145,39 @@ def test_a_blob_that_the_temporary_directory_cannot_hold(
     succeed('neomigrate', *arguments)
 
 
-def test_following_ends_without_room(store: Store, arguments: list[str], disk: SmallDisk) -> None:
+def test_following_says_that_it_lacks_room(store: Store, arguments: list[str],
+                                           disk: SmallDisk) -> None:
     upload(store, 1)
     process = Command('neomigrate', '--follow', *arguments)
     try:
         wait_for_line(process, 'following: up to date')
         upload(store, ROOM + MiB)
+        wait_for_line(process, 'Set TMPDIR')
+        process.signal(signal.SIGINT)
     except BaseException:
         process.kill()
         raise
     done = process.finish()
-    assert done.returncode == 1 and 'Set TMPDIR' in done.stderr
+    assert done.returncode == 128 + signal.SIGINT and 'has all' not in done.stdout
+
+
+def test_following_outlasts_a_full_disk(store: Store, arguments: list[str],
+                                        disk: SmallDisk) -> None:
+    upload(store, 1)
+    process = Command('neomigrate', '--follow', *arguments)
+    try:
+        wait_for_line(process, 'following: up to date')
+        disk.fill()
+        upload(store, MiB)
+        wait_for_line(process, 'Set TMPDIR')
+        disk.relieve()
+        wait_for_line(process, 'can be read again')
+        process.signal(signal.SIGINT)
+    except BaseException:
+        process.kill()
+        raise
+    done = process.finish()
+    assert done.returncode == 0 and 'has all 3 transactions' in done.stdout, done.stderr
 
 
 @pytest.mark.long
