@@ -66,7 +66,8 @@
     <key name="retry-reservation" datatype=".config.duration">
       <description>
         How long a retry after a `ConflictError` may reserve its objects, and wait for them; 0
-        disables reservations.  The masters' `vote-timeout` is the upper limit.
+        disables reservations.  The masters' `vote-timeout` is the upper limit.  How long this
+        client waits for a long job in another process depends on that job's setting.
       </description>
     </key>
     <key name="slow-after" datatype=".config.duration">

@@ -1,4 +1,5 @@
 """Who gives way to the retry of a long job, and what that job reserves, with real daemons."""
+import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
@@ -48,6 +49,23 @@ def give_way(site):
     with pytest.raises(ObjectReserved), site.manager:
         site.root['b']['value'] += 100
         join_data_manager(site.connection)
+    site.manager.abort()
+
+
+def lose_after_waiting(site, release, also=lambda: None, waits_long=True):
+    """Let an attempt write 'b', and lose it to the rival that `release` lets commit."""
+    def release_later():
+        transactions = site.storage.internals.access.core.transactions
+        wait_for(lambda: any(it.is_ranked for it in list(transactions.values())), 'the vote')
+        if waits_long:
+            spend(MUCH_LONGER * (time.monotonic() - began) + .2)
+        release()
+
+    began = time.monotonic()
+    with pytest.raises(ConflictError), site.manager:
+        site.root['b']['value'] += 100
+        also()
+        site.pool.submit(release_later)
     site.manager.abort()
 
 
@@ -116,13 +134,13 @@ def test_who_does_not_give_way_to_a_long_job(cluster, why):
             commit_job()
 
 
+@pytest.mark.long
 def test_a_fast_retry_does_not_give_way_to_its_own_reservation(site):
-    with site.manager:
-        site.root['a'] = PersistentMapping(value=0)
-    site.lose(times=1, also=lambda: spend(LONG_ATTEMPT + .1))
+    commit_job = start_long_job(site, seconds=2 * LONG_ATTEMPT)
+    lose_after_waiting(site, commit_job, also=lambda: spend(LONG_ATTEMPT + .1))
     site.manager.begin()
     assert site.holds()
-    site.root['a']['value'] += 1
+    site.root['b']['value'] += 1
     join_data_manager(site.connection)
     site.manager.commit()
 
@@ -190,7 +208,7 @@ def test_other_snapshots_follow_the_wait_for_a_long_job(site, catalog):
     assert catalog.root.title == 'new'
 
 
-def test_a_job_that_editors_will_wait_for_reserves_all_at_once(site):
+def test_a_job_that_has_lost_once_reserves_nothing(site):
     def edit_pages(connection):
         for name in 'ab':
             connection.root()[name]['value'] += 1
@@ -203,7 +221,7 @@ def test_a_job_that_editors_will_wait_for_reserves_all_at_once(site):
         site.interfere(also=edit_pages).result()
         spend(LONG_ATTEMPT + .1)
     site.manager.begin()
-    assert site.reserved() == {u64(site.root[name]._p_oid) for name in ('a', 'b', 'tree')}
+    assert not site.holds()
 
 
 def learn_that_pages_refuse(site):
@@ -214,12 +232,9 @@ def learn_that_pages_refuse(site):
 
 @pytest.mark.parametrize('waits_for', ['a job', 'a short while', 'a commit'])
 def test_who_has_waited_for_a_job_reserves_what_it_has_lost_on(site, waits_for):
-    def release_later():
-        transactions = site.storage.internals.access.core.transactions
-        wait_for(lambda: any(it.is_ranked for it in list(transactions.values())), 'the vote')
-        if waits_for != 'a short while':
-            spend(MUCH_LONGER * (time.monotonic() - began) + .2)
-        release()
+    def work():
+        site.root['c']['value'] += 100
+        spend(LONG_ATTEMPT if waits_for == 'a short while' else 0)
 
     learn_that_pages_refuse(site)
     if waits_for == 'a commit':
@@ -227,15 +242,66 @@ def test_who_has_waited_for_a_job_reserves_what_it_has_lost_on(site, waits_for):
         release = partial(site.rival.tpc_finish, blocker)
     else:
         release = start_long_job(site)
-    began = time.monotonic()
-    with pytest.raises(ConflictError), site.manager:
-        site.root['b']['value'] += 100
-        site.root['c']['value'] += 100
-        spend(LONG_ATTEMPT if waits_for == 'a short while' else 0)
-        site.pool.submit(release_later)
-    site.manager.abort()
+    lose_after_waiting(site, release, also=work, waits_long=waits_for != 'a short while')
     site.manager.begin()
     if waits_for == 'a job':
         assert site.reserved() == {u64(site.root['b']._p_oid)}
     else:
         assert not site.holds()
+
+
+def test_who_has_waited_also_reserves_what_never_merges(site):
+    def touch_others():
+        site.root['page']['value'] = 1
+        site.root['tree']['key'] = 1
+        for name in 'c', 'checked':
+            len(site.root[name])
+            site.connection.readCurrent(site.root[name])
+
+    with site.manager:
+        site.root.update(page=PersistentMapping(), checked=PersistentMapping(), tree=OOBTree())
+    learn_that_pages_refuse(site)
+    lose_after_waiting(site, start_long_job(site), also=touch_others)
+    site.manager.begin()
+    reservation, = site.storage.internals.access.core.reservations.open.values()
+    assert reservation.loss.writes == {u64(site.root[name]._p_oid) for name in ('b', 'page')}
+    assert reservation.loss.checks == {u64(site.root['checked']._p_oid)}
+
+
+def test_who_has_given_way_is_not_woken_within_a_commit_with_sql(site):
+    """The rival's commit has finished in NEO, but not yet in its other data manager."""
+    is_half_done, may_finish = threading.Event(), threading.Event()
+    rows = ['old']
+
+    class SqlSession(DataManager):
+        def sortKey(self):
+            return '~sql'
+
+        def tpc_finish(self, transaction):
+            is_half_done.set()
+            may_finish.wait(30)
+            rows.append('new')
+
+    def order():
+        with site.other.transaction() as connection:
+            connection.root.b['value'] += 1
+            connection.transaction_manager.get().join(SqlSession())
+
+    def finish_once_refused():
+        reservations = site.storage.internals.access.core.reservations.open
+        wait_for(lambda: may_finish.is_set() or any(
+            it.is_barred for it in list(reservations.values())), 'the refusal')
+        may_finish.set()
+
+    commit_job = start_long_job(site)
+    give_way(site)
+    commit_job()
+    commit = site.pool.submit(order)
+    assert is_half_done.wait(30)
+    waiter = site.pool.submit(finish_once_refused)
+    site.manager.begin()
+    seen = site.root['b']['value'], rows[-1]
+    may_finish.set()
+    waiter.result()
+    commit.result()
+    assert seen == (1003, 'new')
