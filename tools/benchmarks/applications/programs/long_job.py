@@ -96,7 +96,7 @@ class BesideSql(BesideOtherLocks):
 
 
 class BesideComments(LongJob):
-    """Editors share a page, so their first retries reserve.  A comment shares only a Length with
+    """Editors share a page, so their retries reserve it.  A comment shares only a Length with
     them, and must not wait for the job."""
 
     def fill(self, root: Any) -> None:
