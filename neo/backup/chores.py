@@ -17,7 +17,7 @@ from .retention.unused_contents import sweep
 from .saving.appending import Copying
 from .store.branches import Branch, not_diverged
 from .store.directory import Directory
-from .store.errors import BackupError, Damaged, LostObjects
+from .store.errors import BackupError, Damaged, LeftOutBlobs, LostObjects
 from .store.room import free_space
 from .verifying.losses import check_no_loss, lost_objects, predecessors, set_uncompared, uncompared
 
@@ -43,6 +43,7 @@ class Chores:
         self.pin_problem: str | None = None
         self._retry_at = 0.0
         self._postponement: str | None = None   # the last warning of it
+        self._held_until = 0.0                  # the next search for left-out blobs
 
     @property
     def owes_full_backup(self) -> bool:
@@ -252,6 +253,8 @@ class Chores:
     def _expire(self, chore: Callable[..., Iterator[None]]) -> Iterator[None]:
         if self._keep is None or time.monotonic() < self._retry_at or not self._may_expire():
             return
+        if time.monotonic() < self._held_until:
+            return
         state = self._copying.read_state()
         if state.incomplete or self._directory.ends_incomplete or self._directory.undecided:
             return
@@ -261,7 +264,12 @@ class Chores:
                 state.time, self._notify):
             return
         try:
-            yield from chore(self._directory, state, self._keep, self._inform)
+            yield from chore(self._directory, state, self._keep, self._inform,
+                             may_lack_blobs=self._copying.may_lack_blobs)
+        except LeftOutBlobs as error:
+            # The search reads the whole backup, so --follow must not repeat it every minute.
+            self._held_until = time.monotonic() + AFTER_FAILURE
+            self._notify(str(error))
         except LostObjects as error:
             raise ChoreFailed('%s. Until then, no old backup is removed' % error)
         except Damaged as error:

@@ -53,8 +53,8 @@ TAKES = {
     'a backup': (*CLUSTER, 'follow', 'interval', 'keep', 'trust_clock', 'dry_run', 'full',
                  'background_share', 'reference_blobs', 'include_blobs', 'lost_blobs',
                  'make_default'),
-    '--expire': ('expire', 'keep', 'trust_clock', 'dry_run'),
-    EXPIRE_WITH_CLUSTER: (*CLUSTER, 'expire', 'keep', 'trust_clock', 'dry_run'),
+    '--expire': ('expire', 'keep', 'trust_clock', 'dry_run', 'lost_blobs'),
+    EXPIRE_WITH_CLUSTER: (*CLUSTER, 'expire', 'keep', 'trust_clock', 'dry_run', 'lost_blobs'),
     DECISION: ('make_default', 'branch'),
     '--list': ('list',),
     '--check': ('check', *LOCATION),
@@ -166,7 +166,8 @@ def parser() -> Parser:
     choose_one('--include-blobs', action='store_true', help='end --reference-blobs: download new'
                ' blobs, and with --full all of them')
     add('--lost-blobs', action='store_true', help='back up or restore all the rest if blobs,'
-        ' records or transactions are missing or corrupt, and list them (default: fail)')
+        ' records or transactions are missing or corrupt, and list them; with --keep, also let'
+        ' the only backup expire that has the blobs which a restore has left out (default: fail)')
     add('--lost-store', metavar='URL', type=typed(parse_url), action='append', help='with'
         ' --lost-blobs: restore without this `s3://BUCKET/PREFIX` if it refuses access, as a closed'
         ' account does; can be repeated')
@@ -268,7 +269,7 @@ def parse(arguments: list[str] | None,
             reader.error('--make-default needs a --branch from --list, or a cluster: -m and -c,'
                          ' or -f')
         reader.error('%s needs a cluster: specify -m and -c, or -f' % job)
-    is_preview = job == 'a backup' and options.dry_run
+    is_preview = (job == 'a backup' or options.expire) and options.dry_run
     has_blob_option = options.reference_blobs or options.include_blobs or options.lost_blobs
     if is_preview and (options.keep is None or options.follow or options.full or has_blob_option):
         reader.error('-n shows what --keep would remove: give --keep, without --follow, --full or'

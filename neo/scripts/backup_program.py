@@ -147,7 +147,8 @@ class BackupProgram:
         if options.expire:
             connect = self.connect if job == EXPIRE_WITH_CLUSTER else None
             return ExpiryRequest(location, self.access, options.keep, connect,
-                                 trusts_clock=options.trust_clock, dry_run=options.dry_run)
+                                 trusts_clock=options.trust_clock, dry_run=options.dry_run,
+                                 may_lack_blobs=options.lost_blobs)
         return self._backup_request(location)
 
     def _backup_request(self, location: str) -> BackupRequest:

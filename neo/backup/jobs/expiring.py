@@ -25,6 +25,7 @@ class ExpiryRequest(JobRequest):
     connect: Connector | None = None    # without a cluster, the backup says how old its points are
     trusts_clock: bool = False
     dry_run: bool = False
+    may_lack_blobs: bool = False
 
     @property
     def changes_backup(self) -> bool:
@@ -57,7 +58,8 @@ class ExpiryRequest(JobRequest):
         console.stop.listen()
         try:
             clock = ClockGuard(directory, self.keep, self.trusts_clock)
-            expire(directory, state, self.keep, clock, console.inform, console.stop)
+            expire(directory, state, self.keep, clock, console.inform, console.stop,
+                   self.may_lack_blobs)
         except Interrupted:
             raise BackupError('interrupted. To resume, run the same command')
         oldest = min([first for branch in directory.branches for first, _ in branch.spans()],

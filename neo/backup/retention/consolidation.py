@@ -22,6 +22,7 @@ from ..store.tasks import in_thread
 from .deadline import due_erasure, latest_erasure
 from .horizon import (Horizon, consolidated, expired_branches, facts_of, find_horizon, is_due,
                       rolling_branch, without_rejected_copies)
+from .left_out_blobs import check_none_left_out
 from .merging import LARGE, SOME, doubled
 from .survey import Survey
 
@@ -34,14 +35,17 @@ Group = list[Summary]           # consecutive files of one branch
 
 
 def consolidate(directory: Directory, state: State, keep: float, notify: Callable[[str], None],
-                last_room: float = inf) -> Iterator[None]:
+                last_room: float = inf, may_lack_blobs: bool = False) -> Iterator[None]:
     """Rewrite expired files of the current backup, if that is due.  On a full disk, which has only
-    `last_room` bytes for that, it is due as soon as anything has expired.  Raises Damaged."""
+    `last_room` bytes for that, it is due as soon as anything has expired.  Raises Damaged or
+    LeftOutBlobs."""
     current = rolling_branch(directory)
     if current is None or any(name.rewrite for name, _ in doubled(directory)):
         return
     if ends := list(dead_ends(directory, current, state, keep)):
         for files, hole in ends:
+            if not may_lack_blobs:
+                yield from check_end(directory, files, hole, current)
             if (yield from _cut(directory, files, hole)):
                 notify('the end of branch %d has expired' % files[0].name.branch)
         return
@@ -187,6 +191,11 @@ def dead_ends(directory: Directory, current: Branch, state: State, keep: float) 
             if not any(hole.start <= start and _is_cut(files[-1], hole)
                        for hole in files[-1].holes):
                 yield files, Hole(start, max(ended.end for ended in expired) + 1, False)
+
+
+def check_end(directory: Directory, files: Group, hole: Hole, current: Branch) -> Iterator[None]:
+    """Raise LeftOutBlobs if this dead end has to stay.  This is a chore."""
+    return check_none_left_out(directory, [file.name for file in files], current, hole.start - 1)
 
 
 def _is_cut(file: Summary, hole: Hole) -> bool:

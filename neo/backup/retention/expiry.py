@@ -7,7 +7,7 @@ from ...history.errors import Interrupted
 from ..saving.repair import read_marked
 from ..source.source import State
 from ..store.directory import Directory
-from ..store.errors import BackupError, Damaged, LostObjects
+from ..store.errors import BackupError, Damaged, LeftOutBlobs, LostObjects
 from .clock import ClockGuard
 from .consolidation import consolidate
 from .deadline import postponement
@@ -33,7 +33,8 @@ def state_of_backup(directory: Directory, keep: float) -> State:
 
 
 def expire(directory: Directory, state: State, keep: float, clock: ClockGuard,
-           notify: Callable[[str], None], stop: Callable[[], bool]) -> None:
+           notify: Callable[[str], None], stop: Callable[[], bool],
+           may_lack_blobs: bool = False) -> None:
     """Work within `directory.expiring`.  Raises Interrupted or BackupError."""
     if not directory.may_remove:
         raise BackupError('nothing expires: these credentials cannot delete in %s' % directory.path)
@@ -41,7 +42,7 @@ def expire(directory: Directory, state: State, keep: float, clock: ClockGuard,
     in_dispute = _in_dispute(directory)
     decision = directory.decisions.latest
     try:
-        with closing(_chores(directory, state, keep, clock, notify)) as steps:
+        with closing(_chores(directory, state, keep, clock, notify, may_lack_blobs)) as steps:
             for _ in steps:
                 if stop():
                     raise Interrupted
@@ -75,7 +76,7 @@ def _in_dispute(directory: Directory) -> list[int]:
 
 
 def _chores(directory: Directory, state: State, keep: float, clock: ClockGuard,
-            notify: Callable[[str], None]) -> Generator[None, None, None]:
+            notify: Callable[[str], None], may_lack_blobs: bool) -> Generator[None, None, None]:
     now, warn = directory.medium.coordination.now(), directory.medium.coordination.notify
     if directory.current is not None:
         directory.contents.remove_notes(directory.branches[-1].last)
@@ -86,12 +87,18 @@ def _chores(directory: Directory, state: State, keep: float, clock: ClockGuard,
     yield from remove_merged(directory, now)
     may_expire = clock.allows(state.time, warn)
     if may_expire:
-        yield from remove_expired(directory, state, keep, notify)
+        try:
+            yield from remove_expired(directory, state, keep, notify, may_lack_blobs)
+        except LeftOutBlobs as error:
+            warn(str(error))
     yield from sweep(directory, notify)
     if unfinished := unfinished_copy(directory):
         warn('full backup %d is unfinished, so nothing expires in the one before it. The next'
              ' backup finishes it' % unfinished)
     if may_expire:
-        yield from consolidate(directory, state, keep, notify)
+        try:
+            yield from consolidate(directory, state, keep, notify, may_lack_blobs=may_lack_blobs)
+        except LeftOutBlobs as error:
+            warn(str(error))
     if warning := postponement(directory, state, keep, doubts_clock=not may_expire):
         warn(warning)

@@ -5,9 +5,11 @@ from collections.abc import Callable, Iterator
 from ..source.source import State
 from ..store.branches import Branch, not_diverged
 from ..store.directory import Directory
+from ..store.errors import LeftOutBlobs
 from ..store.file_format import Summary
 from ..verifying.losses import check_no_loss
 from .horizon import age
+from .left_out_blobs import check_none_left_out
 from .merging import remove_replaced
 
 
@@ -57,13 +59,38 @@ def expired_copies(directory: Directory, state: State, keep: float) -> list[Bran
     return [branch for branch in directory.branches if branch.copy in copies]
 
 
-def remove_expired(directory: Directory, state: State, keep: float,
-                   notify: Callable[[str], None]) -> Iterator[None]:
+def remove_expired(directory: Directory, state: State, keep: float, notify: Callable[[str], None],
+                   may_lack_blobs: bool = False) -> Iterator[None]:
     """Remove the expired full backups, once their replacement and the current one have been read
-    back.  Raises Damaged or LostObjects."""
+    back.  Raises Damaged or LostObjects; or LeftOutBlobs, after it has removed the other ones."""
     expired, current = expired_copies(directory, state, keep), directory.current
     if not expired or current is None:
         return
+    refusal = None
+    if not may_lack_blobs:
+        for copy in sorted({branch.copy for branch in expired}):
+            try:
+                yield from check_copy(directory, copy)
+            except LeftOutBlobs as error:
+                refusal = error
+                expired = [branch for branch in expired if branch.copy != copy]
+    if expired:
+        yield from _remove(directory, expired, current, state, keep, notify)
+    if refusal:
+        raise refusal
+
+
+def check_copy(directory: Directory, copy: int) -> Iterator[None]:
+    """Raise LeftOutBlobs if this expired full backup has to stay.  This is a chore."""
+    names = [name for branch in directory.branches if branch.copy == copy for name in branch.names]
+    # The current branch may be damaged, and then does not show what it lacks.
+    intact = [branch for branch in not_diverged(directory.branches)
+              if branch.complete and not branch.problem]
+    return check_none_left_out(directory, names, intact[-1])
+
+
+def _remove(directory: Directory, expired: list[Branch], current: Branch, state: State,
+            keep: float, notify: Callable[[str], None]) -> Iterator[None]:
     kept = [branch for branch, file in _completions(directory)
             if age(state, file.time, file.name.last) >= keep][-1:]
     replacements = {file.name for branch in [*kept, current] for file, _ in branch.chain}

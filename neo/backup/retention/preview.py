@@ -8,14 +8,15 @@ from ..source.source import State
 from ..store.branches import Branch
 from ..store.directory import Directory
 from ..store.entries import STORED_BLOB, Entry
+from ..store.errors import LeftOutBlobs
 from ..store.file_format import Name, Summary
 from ..verifying.losses import check_no_loss
-from .consolidation import before, dead_ends, plan
+from .consolidation import before, check_end, dead_ends, plan
 from .deadline import confirmation, due_erasure, postponement
 from .horizon import (age, consolidated, facts_of, find_horizon, is_due, longest_wait, newly_packed,
                       rolling_branch, without_rejected_copies)
 from .merging import doubled
-from .old_full_backups import expired_copies, replaced_for
+from .old_full_backups import check_copy, expired_copies, replaced_for
 from .survey import Survey
 from .unused_contents import Named
 
@@ -37,6 +38,14 @@ def expiring(directory: Directory, state: State, keep: float) -> list[str]:
         if erasure or is_due(directory, current, horizon, state, keep):
             lost.append('the points before ' + tid_text(horizon.facts.whole_from))
     return lost
+
+
+def _refusal(check: Iterator[None]) -> str | None:
+    try:
+        deque(check, 0)
+    except LeftOutBlobs as error:
+        return str(error)
+    return None
 
 
 class Preview:
@@ -73,12 +82,15 @@ class Preview:
     def _older_copies(self, current: Branch) -> Iterator[str]:
         directory = self._directory
         expired = expired_copies(directory, self._state, self._keep)
-        self._gone.update(name for branch in expired for name in branch.names)
         last_branches = {branch.copy: branch for branch in directory.branches
                          if branch.copy != current.copy}
         for copy, branch in last_branches.items():
             seconds = replaced_for(directory, copy, self._state)
             if branch in expired:
+                if refusal := _refusal(check_copy(directory, copy)):
+                    yield refusal
+                    continue
+                self._gone.update(name for it in expired if it.copy == copy for name in it.names)
                 deque(check_no_loss(directory, branch, current, self._state), 0)
                 yield 'would remove full backup %d, which ends with %s' % (
                     copy, tid_text(branch.last))
@@ -94,6 +106,9 @@ class Preview:
         if warning := postponement(directory, state, keep):
             yield warning
         for files, hole in dead_ends(directory, current, state, keep):
+            if refusal := _refusal(check_end(directory, files, hole, current)):
+                yield refusal
+                return
             self._replace(files, before(hole, directory.file_entries(files[0].name)))
             if files[0].name.after + 1 < hole.start:
                 self._written += directory.size([files[0].name])

@@ -60,3 +60,7 @@ class LostObjects(BackupError):
     def __init__(self, message: str, objects: str) -> None:
         super().__init__(message)
         self.objects = objects
+
+
+class LeftOutBlobs(BackupError):
+    """Expired files stay, because only they know the blobs that a restore has left out."""

@@ -1,0 +1,209 @@
+"""The only backup with the blobs that a restore has left out does not expire."""
+import time
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from neo.backup.retention.clock import ClockGuard
+from neo.backup.retention.expiry import expire
+from neo.backup.retention.left_out_blobs import check_none_left_out
+from neo.backup.retention.old_full_backups import remove_expired
+from neo.backup.retention.preview import Preview
+from neo.backup.store.directory import Directory
+from neo.backup.store.entries import LOST, NO_DIGEST, REFERENCED, REMOVED, Entry
+from neo.backup.store.errors import LeftOutBlobs
+from neo.backup.store.file_format import Hole, Name
+from neo.cluster.ids import tid_at
+
+from ..daemons import Cluster
+from .handmade import add, begun, on_disk, path_of, summary
+from .installation import damage
+from .nights import FORK, KEEP, SECOND, Blob, lose, night, run, state_on, tid
+from .sites import Site, address, succeeds
+
+RESTORED: dict[str, Any] = dict(history=b'restored', **SECOND)
+WARNING = 'branch 1 does not expire: a restore has left 1 blob without a file'
+
+
+def expire_on(folder: Directory, day: int, **options: bool) -> None:
+    list(remove_expired(folder, state_on(day), KEEP, print, **options))
+
+
+def preview(folder: Directory) -> str:
+    with Directory(folder.path).reading() as reader:
+        return '\n'.join(Preview(reader, state_on(30), KEEP).lines())
+
+
+def restored_without_blob(folder: Directory) -> Name:
+    old = night(folder, 1, {7: Blob(b'lost'), 8: Blob(b'intact'), 9: b'plain'})
+    night(folder, 1, {7: b'pickle', 8: Blob(b'intact'), 9: b'plain'}, **RESTORED)
+    return old
+
+
+def test_it_stays_until_the_loss_is_accepted(folder: Directory) -> None:
+    old = restored_without_blob(folder)
+    with pytest.raises(LeftOutBlobs, match=WARNING + '.*--object 0x7 --at %#018x' % tid(1)):
+        expire_on(folder, 30)
+    assert old in on_disk(folder)
+    assert WARNING in preview(folder) and 'would remove' not in preview(folder)
+    expire_on(folder, 30, may_lack_blobs=True)
+    assert old not in on_disk(folder)
+
+
+@pytest.mark.parametrize('later', [Blob(b'again'), None], ids=['replaced', 'deleted'])
+def test_it_expires_once_no_object_needs_it(folder: Directory, later: bytes | None) -> None:
+    old = restored_without_blob(folder)
+    night(folder, 2, {7: later}, **RESTORED)
+    expire_on(folder, 30)
+    assert old not in on_disk(folder)
+
+
+def test_a_record_that_a_pack_has_removed_needs_no_file(folder: Directory) -> None:
+    old = restored_without_blob(folder)
+    add(folder, summary(tid(1), tid(2), **RESTORED), [begun(tid(2)), (REMOVED, 7)])
+    list(check_none_left_out(folder, [old], folder.branches[-1]))
+
+
+@pytest.mark.parametrize('hole, day', [(Hole(tid(2), tid(3), True), 3),
+                                       (Hole(tid(2) + 1, tid(3), True), 2)])
+def test_the_advice_names_a_point_that_can_be_restored(folder: Directory, hole: Hole,
+                                                       day: int) -> None:
+    night(folder, 1, {})
+    night(folder, 2, {7: Blob(b'lost')}, holes=(hole,))
+    night(folder, 3, {})
+    night(folder, 2, {7: b'pickle'}, after=0, **RESTORED)
+    with pytest.raises(LeftOutBlobs, match='--at %#018x --branch 1' % tid(day)):
+        expire_on(folder, 30)
+
+
+def test_a_damaged_successor_hides_nothing(folder: Directory) -> None:
+    old = restored_without_blob(folder)
+    third: dict[str, Any] = dict(history=b'restored', branch=3, copy=3)
+    first = night(folder, 1, {7: b'pickle'}, **third)
+    night(folder, 2, {}, **third)
+    lose(folder, first)
+    with pytest.raises(LeftOutBlobs):
+        expire_on(folder, 30)
+    assert old in on_disk(folder)
+
+
+def test_other_full_backups_still_expire(folder: Directory) -> None:
+    old = restored_without_blob(folder)
+    second, = folder.branches[-1].names
+    night(folder, 1, {7: b'pickle'}, history=b'restored', branch=3, copy=3)
+    with pytest.raises(LeftOutBlobs):
+        expire_on(folder, 30)
+    assert old in on_disk(folder) and second not in on_disk(folder)
+
+
+@pytest.mark.parametrize('kind, digest, stays', [
+    (REFERENCED, b'x' * 32, True), (LOST, b'x' * 32, True), (LOST, NO_DIGEST, False)])
+def test_a_backup_that_only_names_the_content_stays(folder: Directory, kind: int, digest: bytes,
+                                                    stays: bool) -> None:
+    blob: Entry = kind, 7, 0, b'', b'pickle', None, 4, digest
+    old = add(folder, summary(0, tid(1), blobs=1), [begun(tid(1)), blob])
+    night(folder, 1, {7: b'pickle'}, **RESTORED)
+    expire(folder, state_on(30), KEEP, ClockGuard(folder, KEEP, True), print, lambda: False)
+    assert (old in on_disk(folder)) == stays
+
+
+def test_an_unreadable_file_does_not_stop_the_expiry(folder: Directory) -> None:
+    old = restored_without_blob(folder)
+    path_of(folder, old).write_bytes(b'')
+    list(check_none_left_out(folder, [old], folder.branches[-1]))
+    folder.refresh()
+    list(check_none_left_out(folder, [old], folder.branches[-1]))
+
+
+def test_the_end_of_a_branch_stays_too(folder: Directory) -> None:
+    """A restore in place has kept the first day, and appended the second."""
+    night(folder, 1, {1: b'root'})
+    end = night(folder, 2, {7: Blob(b'lost')})
+    night(folder, 2, {7: b'pickle'}, **FORK)
+    night(folder, 3, {1: b'later'}, **{**FORK, 'after': 2})
+    with pytest.raises(LeftOutBlobs, match=WARNING):
+        run(folder, 30)
+    assert WARNING in preview(folder) and 'would remove' not in preview(folder)
+    said: list[str] = []
+    for accepts in False, True:
+        expire(folder, state_on(30), KEEP, ClockGuard(folder, KEEP, True), said.append,
+               lambda: False, accepts)
+        assert ('the end of branch 1 has expired' in said) == accepts
+        assert accepts or end in folder.intact
+
+
+# -- with a cluster -------------------------------------------------------------------------------
+@pytest.fixture
+def cluster() -> Iterator[Cluster]:
+    with Cluster(admin=True) as running:
+        running.wait_running()
+        yield running
+
+
+def lose_blob(site: Site) -> tuple[Path, bytes]:
+    """Restore without one blob, and back up.  Return its file in the backup, and the bytes."""
+    site.commit({0: b'root'}, {1: b'lost' * 1000, 2: b'intact'}, tid=tid_at(time.time() - 7200))
+    site.back_up()
+    file, = [path for path in site.folder.glob('blobs/*/*') if len(path.read_bytes()) == 4000]
+    intact = damage(file)
+    site.truncate(0)
+    succeeds('--restore', site.folder, *address(site.cluster), '--lost-blobs')
+    site.storage = site.cluster.client(cache_size=0)
+    site.back_up('--lost-blobs')
+    return file, intact
+
+
+def aged_by_two_hours(site: Site) -> None:
+    """Let the files of the backup be old, as are their tids."""
+    with site.open().writing() as folder:
+        for name, file in list(folder.intact.items()):
+            with folder.replacement_of([file]) as writer:
+                for entry in folder.file_entries(name):
+                    writer.add(entry)
+                folder.add(writer, file._replace(began=file.began - 7200, time=file.time - 7200))
+
+
+@pytest.mark.parametrize('way', [
+    'repair', *[pytest.param(way, marks=pytest.mark.release) for way in ('backup', 'expiry')]])
+def test_the_ways_that_the_warning_names(cluster: Cluster, tmp_path: Path, way: str) -> None:
+    site = Site(cluster, tmp_path)
+    file, intact = lose_blob(site)
+    aged_by_two_hours(site)
+    site.commit({0: b'later'})
+    keep = '--keep', '1h', '--trust-clock', '-y'
+    said = site.back_up(*keep)
+    assert WARNING in said
+    assert WARNING in succeeds('--expire', site.folder, *keep)
+    assert file.exists() and list(site.folder.glob('0001-*'))
+    if way == 'repair':
+        file.write_bytes(intact)
+        options = said.partition('and use ')[2].partition('. ')[0].split()
+        succeeds(site.folder, *options, *address(cluster), '-y')
+        site.back_up(*keep)
+        assert site.restored()[1][2] == b'lost' * 1000
+    elif way == 'backup':
+        site.back_up(*keep, '--lost-blobs')
+    else:
+        succeeds('--expire', site.folder, *keep, '--lost-blobs')
+    assert not list(site.folder.glob('0001-*'))
+
+
+@pytest.mark.release
+def test_a_continuous_backup_warns_and_goes_on(cluster: Cluster, tmp_path: Path) -> None:
+    site = Site(cluster, tmp_path)
+    lose_blob(site)
+    aged_by_two_hours(site)
+    site.commit({0: b'later'})
+    until = time.monotonic() + 30
+
+    def has_warned() -> bool:
+        assert time.monotonic() < until, site.said
+        return any(WARNING in text for text in site.said)
+    with site._backup(has_warned, keep=3600, trusts_clock=True) as backup:
+        backup.follow()
+        site.said.clear()
+        backup.run()
+    assert not has_warned()             # the search is not repeated at once
+    assert list(site.folder.glob('0001-*'))
