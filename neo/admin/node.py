@@ -275,6 +275,7 @@ class Admin(Node):
             used=0 if ids is None else ids.used,
             size=None if ids is None else ids.size,
             refusal=self._refusal(ids),
+            clock_gaps=() if ids is None else ids.clock_gaps,
             awaits_start=self.awaits_start and self.primary is not None and not self.primary.silent)
 
     def _refusal(self, ids: DescribeIds.Answer | None) -> Refusal | None:

@@ -32,7 +32,7 @@ class Description(Question):
     __slots__ = ()
 
     def answer(self, admin, packet):
-        packet.clock = admin.now
+        packet.clock = admin.followed_time()
         super().answer(admin, packet)
 
     def answered(self, admin, peer, answer):

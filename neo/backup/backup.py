@@ -8,10 +8,13 @@ from ZODB.POSException import POSError
 
 from ..cli.progress import Progress
 from ..client.exception import BucketUnavailable, ClusterRefused, NEOStorageError
+from ..cluster.ids import tid_at, time_of
 from ..cluster.table.incomplete import incomplete_text, is_partial
 from ..history.errors import Interrupted, reason
 from ..history.facts import report_backup
+from ..protocol.limits import CLOCK_GAP
 from ..protocol.packets import DescribeIdle
+from ..protocol.types import ClockGap
 from .chores import ChoreFailed, Chores
 from .medium.coordination import LeaseLost
 from .medium.interface import FULL_DISK
@@ -29,6 +32,7 @@ ROUND = .5                      # between two looks for new commits
 QUIET = 10.0                    # … two polls of a cluster that has announced nothing
 REPORT = 10.0                   # … two reports to it
 BUCKET_INTERVAL = 60            # … two files in a bucket, by default
+NOTICED = 2.0                   # … a step of the clock and its record, for the primary to see it
 IDLE = 60.0                     # … two records of how long nothing was committed
 CHORES = 60.0                   # … the end of all chores, and their next beginning
 REPAIRS = 3600.0                # … two searches for missing blobs, unless a check finds damage
@@ -54,6 +58,13 @@ def idle_period(idle: DescribeIdle.Answer, state: State) -> IdlePeriod | None:
     for restore in idle.restores:
         since = max(since, restore.time)        # NEO 2.7 reads no other record
     return IdlePeriod(state.history, state.last, since, idle.until)
+
+
+def _until_next_record(gap: ClockGap, state: State) -> ClockGap:
+    """An open gap must also cover the commits that are saved before it is recorded again."""
+    if not gap.is_open:
+        return gap
+    return gap._replace(last=tid_at(time_of(max(gap.last, state.last)) + 2 * IDLE))
 
 
 class Backup:
@@ -212,6 +223,7 @@ class Backup:
         report_at, file_at, was_sound = 0.0, 0.0, False
         idle_at = poll_at = 0.0
         known = None                    # the `news` before the last catch-up
+        offset = time.time() - time.monotonic()     # a step of the clock changes it
         self._report_known_fork()
         with closing(self._chores_forever()) as chores:
             while True:
@@ -221,6 +233,9 @@ class Backup:
                 if began >= report_at:
                     self._directory.refresh()  # report only files that still exist
                 current = self._directory.current
+                if abs(time.time() - time.monotonic() - offset) > CLOCK_GAP:
+                    offset = time.time() - time.monotonic()
+                    idle_at = began + NOTICED
                 idle = self.copying.source.read_idle() if began >= idle_at else None
                 news = self.copying.source.news, current and current.last
                 is_due = news != known or began >= min(poll_at, report_at, idle_at)
@@ -311,9 +326,10 @@ class Backup:
         `idle` before the `state` that was saved: a commit in between is then in the backup, and
         covers that time."""
         restores = idle.restores if idle else ()
-        if self._directory.branches and (state.cuts or restores):
+        gaps = [_until_next_record(gap, state) for gap in idle.clock_gaps] if idle else []
+        if self._directory.branches and (state.cuts or restores or gaps):
             try:
-                self._directory.timelines.add(state.cuts, restores)
+                self._directory.timelines.add(state.cuts, restores, gaps)
             except (OSError, NEOStorageError) as error:
                 self._notify('the timelines could not be recorded, so a restore may refuse some'
                              ' times until the next backup: %s' % reason(error))

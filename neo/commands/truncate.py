@@ -8,14 +8,15 @@ from shlex import join
 from typing import Any, NamedTuple
 
 from ..cli.confirmation import is_terminal
-from ..cli.tids import tid_to_keep
+from ..cli.tids import is_id, tid_to_keep
+from ..cluster.clock_gaps import difference, other_readings
 from ..cluster.formatting import count
-from ..cluster.ids import moment, tid_text
+from ..cluster.ids import moment, tid_text, time_of, utc
 from ..cluster.monitoring.summary import Data, Nothing
 from ..cluster.table.timelines import PACKED
 from ..protocol import packets
 from ..protocol.packets import DescribeCluster
-from ..protocol.types import ClusterState
+from ..protocol.types import MAX_TID, ClusterState
 from ..runtime.ask import NoAnswer, NotReady
 from .base.arguments import argument
 from .base.command import ClusterCommand, Misused, Output, Result, Risk
@@ -45,6 +46,8 @@ class Truncate(ClusterCommand):
             self.tid = tid_to_keep(' '.join(self.words))
         except ArgumentTypeError as error:
             raise Misused('truncate: %s' % error) from None
+        if not is_id(self.words[0]):
+            check_clock(self.cluster, self.cluster.describe(), self.tid)
         if self.yes or self.dry_run:    # otherwise the guard shows it
             if endangered := bypassed_copy(self.cluster.describe()):
                 print('neoctl: ' + endangered, file=sys.stderr)
@@ -88,6 +91,25 @@ class Truncate(ClusterCommand):
             return False
         until = self.cluster.until
         return until is None or time.monotonic() < until
+
+
+def check_clock(cluster: Connection, description: DescribeCluster.Answer, time: int) -> None:
+    """Raise Nothing if a time means other transactions by the system's clock than by the tids."""
+    from ZODB.utils import p64, u64
+    readings = other_readings(description.clock_gaps, time, 0)
+    if not readings:
+        return
+    with cluster.client(description) as storage:
+        def first_after(tid: int) -> int:
+            found = next(storage.iterator(p64(tid + 1)), None)
+            return u64(found.tid) if found else MAX_TID
+        for other, gap in readings.items():
+            is_past_gap = first_after(gap.last) <= time
+            if not is_past_gap and first_after(min(time, other)) <= max(time, other):
+                raise Nothing(
+                    'NEO cannot know the state at %s: tids were %s then. Give a tid instead: %#018x'
+                    ' for that time by the clock, or %#018x by the tids'
+                    % (utc(time_of(time)), difference(gap), other, time))
 
 
 class Removal(NamedTuple):

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from ..cluster.nodes.node import Node, Peer, Refused
 from ..cluster.table.partition_table import read_only_text
 from ..protocol.limits import Amounts
-from ..protocol.types import ErrorCode
+from ..protocol.types import ErrorCode, Problem
 from .acknowledged import Acknowledged
 from .activity import Activity, AllVitals, ConflictHistory
 from .alert_turns import SentAlerts
@@ -114,6 +114,9 @@ class MasterBase(Node, ABC):
 
     @abstractmethod
     def save_reports(self) -> None: ...
+
+    @abstractmethod
+    def report_clock(self, found: list[Problem]) -> None: ...
 
     @abstractmethod
     def admit_newcomer(self, peer: Peer) -> None: ...

@@ -24,6 +24,7 @@ class Joined:
                  'lacks', 'without', 'origins', 'ttids', 'taken', 'broken', 'doubtful', 'full',
                  'protection', 'may_be_ahead', 'given', 'locks', 'unreachable', 'disk', 'width',
                  'wide_below', 'space', 'expiry', 'client_kind', 'read_only', 'lacks_files',
+                 'clock_followed',
                  'server')
 
     def __init__(self, packet, address, session, now):
@@ -37,6 +38,7 @@ class Joined:
         self.session = session
         self.cluster_id = packet.cluster_id     # it knows a cluster; None: it is new
         self.clock_offset = packet.clock - now  # seconds that its clock is ahead of ours
+        self.clock_followed = 0.0               # and those of the steps that it has followed since
         self.term = packet.term                 # the highest it has promised, as far as known
         self.grant = None                       # its RequestTerm.Answer, granted in this term
         self.held = None                        # TableKey of the newest it has written in this term

@@ -10,16 +10,22 @@ from .restore_ends import noted_ends
 from .tables import Tables
 
 
-def clock_correction(offsets: Collection[float]) -> float:
-    """Return the seconds to add to this master's clock for tids.  `offsets` are the seconds by
-    which each storage's clock is ahead of it."""
-    largest = max(offsets, default=0.0)
-    return largest if largest < -CLOCK_TOLERANCE else 0.0
+def clock_correction(node: Node, offsets: Collection[float]) -> float:
+    """Return the seconds to add to `node.now` for tids.  `offsets` are the seconds by which each
+    storage's clock is ahead of that."""
+    own = node.system_clock.followed
+    largest = max(offsets, default=own)
+    return largest if largest < own - CLOCK_TOLERANCE else own
+
+
+def followed_offsets(storages: Iterable[Peer]) -> dict[str, float]:
+    """Return by how much their clocks are ahead of `node.now`, with the steps that have lasted."""
+    return {peer.id: peer.data.clock_offset + peer.data.clock_followed for peer in storages}
 
 
 def time_for_tids(node: Node, storages: Iterable[Peer]) -> float:
     """Return the time by the clock that will give tids, once these storages serve."""
-    return float(node.now + clock_correction([peer.data.clock_offset for peer in storages]))
+    return float(node.now + clock_correction(node, followed_offsets(storages).values()))
 
 
 def latest_event(tables: Tables, table: PartitionTable, notes: Notes) -> int:

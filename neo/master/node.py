@@ -21,11 +21,13 @@
 A part is given what it needs when it is made.  Where something concerns several, the master sees to
 it: here, and in the handlers of packets, which know the master through base.py.
 """
+import logging
 from functools import partial
 from typing import cast
 
 from ..cluster.ids import tid_text
 from ..cluster.monitoring import vitals
+from ..cluster.monitoring.problems import CLOCK, replaced
 from ..cluster.nodes.node import handler_table
 from ..cluster.nodes.quorum import agree, half
 from ..cluster.placement import Placement
@@ -253,6 +255,22 @@ class Master(MasterWithServing):
             self._timers[name]()
         elif self.serving is not None:
             self.serving.timers[name]()
+
+    def look_at_clock(self):
+        super().look_at_clock()
+        if self.serving is None:
+            self.report_clock([])       # it gives no tids
+        else:
+            self.serving.clock_watch.look()
+
+    def report_clock(self, found):
+        """Make these its only problems with the clock."""
+        if found == [problem for problem in self.problems if problem.kind == CLOCK.name]:
+            return
+        for problem in found:
+            self.log('%s', problem.text, level=logging.WARNING)
+        self.problems = replaced(self.problems, CLOCK, found)
+        self.tell_condition()
 
     def certificates_checked(self, trust, revoked):
         self.refused_nodes.review(trust)

@@ -486,6 +486,11 @@ RestoreEnd = Struct('RestoreEnd', """A restore from a backup of the cluster id `
 on the timeline `history`, whose `last` transaction was then this one.  `time` is by the clock that
 gives tids, and above `last`, the timeline's start, and the time of any earlier restore.""",
                     history=Uuid, time=Tid, last=Tid, source=Uuid)
+ClockGap = Struct('ClockGap', """The tids after `first`, up to `last`, were so many seconds `behind`
+the system's clock, or `ahead` of it.  If both are 0, the clock has come back, and the tids were
+right.  While it `is_open`, `last` is the present.""",
+                  first=Tid, last=Tid, behind=Count, ahead=Count, is_open=Bool)
+ClockGaps = List(ClockGap, limits.MAX_CLOCK_GAPS)
 Room = Struct('Room', """A `storage` could hold its part of a database of `size` bytes, in place of
 its present data.  None: unknown.  It has `cells` of the `partitions`, and is one of so many
 `tenants` of its `disk`.""", storage=StorageId, size=Optional(Count),

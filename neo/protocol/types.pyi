@@ -649,6 +649,15 @@ class RestoreEnd(NamedTuple):
     last: int
     source: bytes
 
+class ClockGap(NamedTuple):
+    first: int
+    last: int
+    behind: int
+    ahead: int
+    is_open: bool
+
+ClockGaps: Type
+
 class Room(NamedTuple):
     storage: str
     size: int | None

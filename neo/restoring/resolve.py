@@ -10,6 +10,7 @@ from ..backup.store.branches import (Branch, OrLatest, Span, Time, candidates, c
 from ..backup.store.errors import BackupError
 from ..backup.store.idle_periods import has_intact_end
 from ..backup.store.sides import Side
+from ..cluster.clock_gaps import difference, other_readings
 from ..cluster.ids import tid_text, time_of, utc
 from .catalog import Catalog, ClusterBackup, Point
 from .lookup import EARLIER_MISSING, SIDE_EXPIRED, Claim, Lookup, agreed
@@ -64,6 +65,46 @@ UNDECIDED = 'the backup has forked, and this restore depends on the branch'
 
 
 def resolve(request: Request, catalog: Catalog) -> Resolution:
+    found = _resolve_by_tids(request, catalog)
+    if isinstance(request.at, Time | OrLatest) and (point := _point_of(found)):
+        return _after_clock_step(request, request.at, point, catalog) or found
+    return found
+
+
+def _point_of(found: Resolution) -> Point | None:
+    if isinstance(found, Offer):
+        return found.point
+    return found if isinstance(found, Point) else None
+
+
+def _after_clock_step(request: Request, wanted: Time | OrLatest, point: Point,
+                      catalog: Catalog) -> Fork | None:
+    """Return the candidates if the time means another state by the system's clock than `point`.
+    The operator may have it from a watch, or from a tid."""
+    gaps = [gap for backup in catalog for gap in backup.timelines.clock_gaps]
+    readings = other_readings(gaps, wanted.last, point.last_tid) if gaps else {}
+    others = [_point_of(_resolve_by_tids(request._replace(at=Time(time, time)), catalog))
+              for time in readings]
+    if all(other and other.has_state_of(point) for other in others):
+        return None
+    reason = 'NEO cannot know the state at %s: tids were %s then' % (
+        utc(time_of(wanted.last)), difference(readings[max(readings)]))
+    states = _distinct([*filter(None, others), point])
+    if len(states) == 1:
+        return Fork(reason + ', and the backup has that time only by the tids', states)
+    return Fork(reason + '. The first state is an estimate by that clock, and the last is by the'
+                ' tids', states)
+
+
+def _distinct(states: list[Point]) -> tuple[Point, ...]:
+    distinct: list[Point] = []
+    for state in states:
+        if not any(map(state.has_state_of, distinct)):
+            distinct.append(state.at_last_transaction())
+    return tuple(distinct)
+
+
+def _resolve_by_tids(request: Request, catalog: Catalog) -> Resolution:
     newest = catalog[-1]
     wanted = request.at
     if point := _named_before_a_loss(request, catalog):
@@ -245,12 +286,8 @@ def _fork(catalog: Catalog, wanted: Span, states: list[Point]) -> Fork:
     by_tid = _by_tid(catalog[-1], (wanted[0], wanted[1]))
     if isinstance(by_tid, Point):
         states = [*states, by_tid]
-    distinct: list[Point] = []
-    for state in states:
-        if not any(map(state.has_state_of, distinct)):
-            distinct.append(state.at_last_transaction())
     return Fork('NEO cannot know the state at %s: nothing records which timeline the site was on'
-                % utc(time_of(wanted[1])), tuple(distinct))
+                % utc(time_of(wanted[1])), _distinct(states))
 
 
 def _offer_for(claim: Claim, wanted: Span) -> Offer | None:

@@ -111,7 +111,8 @@ def request_term(node, peer, packet, request_id):
         granted, state.term, state.table, state.in_force, state.members, engine.last_tid(),
         max(state.next_oid(), node.transactions.next_oid()), node.transactions.unfinished(),
         [RowTid(*told) for told in engine.told()], float(node.now),
-        state.history if state.is_member else None, node.cells.copies(), node.damage.positions()))
+        state.history if state.is_member else None, node.cells.copies(), node.damage.positions(),
+        node.system_clock.followed))
 
 
 @handles(WriteTable, sender=MASTER)

@@ -72,6 +72,8 @@ COPIES_DIFFER = _declare(Kind(
 
 # Reported by the node itself.  A storage also has kinds that only `Conditions.change` names.
 CERTIFICATE = _declare(Kind('certificate'))
+CLOCK = _declare(Kind(
+    'clock', 'tids and the clock differ; they are %(difference)s. %(advice)s', is_measured=True))
 FULL = _declare(Kind('full'))
 NEARLY_FULL = _declare(Kind('nearly full'))
 DATABASE_LOCKED = _declare(Kind(

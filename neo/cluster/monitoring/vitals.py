@@ -14,4 +14,6 @@ def vitals_of(node: Node) -> Vitals | None:
 
 @handles(TellVitals, sender=NodeKind.MASTER)
 def report_vitals(node: Node, peer: Peer, packet: TellVitals, request_id: int) -> None:
-    node.answer(peer, request_id, TellVitals.Answer(vitals_of(node)))
+    step = 0.0 if node.meter is None else node.meter.clock_step()
+    node.answer(peer, request_id, TellVitals.Answer(
+        vitals_of(node), max(0.0, node.now + step), float(node.followed_time())))

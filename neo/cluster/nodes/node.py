@@ -26,6 +26,7 @@ from . import events, liveness, roles
 from .context import Context
 from .log_throttle import Complaints
 from .peer import Peer
+from .system_clock import SystemClock
 
 # What a master may say to who is not accepted yet: why not, and who else there is.
 BEFORE_IDENTIFIED = ClusterStateChanged, MastersKnown
@@ -103,12 +104,13 @@ class Node:
     background_share = limits.SLICE_SHARE   # of the time, while there is always something to do
     slice_limit = limits.SLICE_MOST         # the last slice did no more units, whatever its amount
     protection = Protection.UNKNOWN         # of its connections: told by who runs it …
-    meter: Any = None                       # … as is what measures its process, for reports only
+    meter: Any = None                       # … as is what measures its process and the clock
     problems: tuple[Problem, ...] = ()      # of a master or admin: what is wrong with it
 
     def __init__(self, rnd):
         self.rnd = rnd              # random.Random: the only source of chance
         self.now = 0.0
+        self.system_clock = SystemClock()
         self.phase: Any = None      # data, not a class: the key of `handlers`
         self.peers = {}             # connection -> Peer
         self.strangers = {}         # connection -> Peer, of who has called and not said who it is
@@ -145,6 +147,8 @@ class Node:
         elif kind is events.TimerFired:
             if event.name == 'peers':
                 liveness.watch(self)
+                if self.meter is not None:
+                    self.look_at_clock()
             elif not self._has_set(event.name):
                 then = self._then.pop(event.name, None)
                 if then is None:
@@ -216,6 +220,13 @@ class Node:
     # -- for subclasses -------------------------------------------------------------------
     def starting(self):
         pass
+
+    def look_at_clock(self):
+        self.system_clock.observe(self.now, self.meter.clock_step())
+
+    def followed_time(self):
+        """Return `now`, plus the steps of the system's clock that have lasted."""
+        return self.now + self.system_clock.followed
 
     def identify(self, peer, packet, request_id):
         """`peer` says who it is: `accept` it, `keep_waiting`, or raise Refused."""

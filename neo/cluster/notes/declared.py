@@ -104,6 +104,18 @@ class FinishedRestore(NamedTuple):
     is_committed: bool          # the table that ends the restore is known to be
 
 
+class NotedGap(NamedTuple):
+    """A ClockGap."""
+    first: int
+    last: int
+    behind: int
+    ahead: int
+    is_open: bool
+
+
+CLOCK_GAPS = _declare(
+    'clock gaps', NotedGap, LAZY,
+    if_lost='A time within a gap that no backup has recorded yet is read by the tids.')
 CHECKPOINT = _declare(
     'restore', Checkpoint, LAZY,
     if_lost='A resumed restore verifies again what it has already verified.')

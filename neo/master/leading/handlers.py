@@ -41,6 +41,7 @@ def promised(master: MasterWithServing, peer: Peer, answer: RequestTerm.Answer,
         data.grant = answer
         if peer.kind == STORAGE:
             data.clock_offset = answer.clock - master.now
+            data.clock_followed = answer.followed
         if master.tables.pending or master.phase != RECOVERING:
             master.admit_newcomer(peer)
         else:

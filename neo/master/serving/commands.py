@@ -102,6 +102,7 @@ def describe_ids(master: MasterWithServing, peer: Peer, packet: DescribeIds,
         set_aside=tuple(serving.bypass_times.set_aside()) if serving else (),
         pack_awaits=as_reason(serving.packing.awaited) if serving else '',
         pack_awaits_standby=bool(serving and serving.packing.awaits_standby()),
+        clock_gaps=serving.clock_watch.gaps() if serving else (),
         refusal=refused_for[0] if refused_for else None))
 
 

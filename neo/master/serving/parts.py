@@ -16,6 +16,7 @@ from .checks.departing_cells import Departures
 from .checks.findings import MEND, Findings
 from .checks.pack_exclusion import Turns
 from .commit.blocking_clients import IDLE, BlockingClients
+from .commit.clock_watch import ClockWatch
 from .commit.commits import Commits
 from .commit.oids import Oids
 from .commit.outcomes import Outcomes
@@ -81,9 +82,11 @@ class Serving:
         self.bypass_times = BypassTimes(node, tables, storages, master.notes)
 
         # Commits.
-        self.clock = Clock(node, [peer.data.clock_offset for peer in tables.present()], last_given)
+        self.clock = Clock(node, list(tables.present()), last_given)
         transactions = self.transactions = Transactions(
             tables, last_told, last_given, on_end=self._conclude)
+        self.clock_watch = ClockWatch(node, tables, master.notes, self.clock, transactions,
+                                      master.report_clock)
         self.oids = Oids(node, tables, lambda: self.replication.storages(), next_oid,
                          master.amounts.oids_reserved, exclusions.is_bypassed,
                          on_marked=lambda: self.replication.resume())

@@ -10,6 +10,7 @@ from ..system import clock
 class Meter:
 
     now = staticmethod(clock.now)       # advances during a turn too
+    clock_step = staticmethod(clock.step)
     own_processor = staticmethod(time.process_time)     # seconds, without the readers
     readers: Any = None                 # the supervisor of a storage's readers, which count too
 

@@ -12,7 +12,7 @@ from neo.cluster.monitoring.summary import Nothing
 from neo.commands import truncate
 from neo.commands.base.connection import Connection, master_addresses
 from neo.commands.truncate import Removal, as_options, loss_of
-from neo.protocol.types import Backup, BackupAge, ClusterState, JobProblem
+from neo.protocol.types import Backup, BackupAge, ClockGap, ClusterState, JobProblem
 
 from ..daemons import DEADLINE, Cluster, wait_for
 
@@ -162,3 +162,20 @@ def test_a_terminal_shows_the_count_and_how_to_make_a_copy(description: Any) -> 
 
 def test_the_copy_gets_the_credentials_that_are_in_use() -> None:
     assert as_options({'ca': None, 'secret_file': 'secret'}) == ['--secret-file', 'secret']
+
+
+@pytest.mark.parametrize('gap, time, is_refused', [
+    (ClockGap(FIRST, LAST, 600, 0, False), 601.5, True),
+    (ClockGap(FIRST, LAST, 600, 0, False), 1, True),
+    (ClockGap(FIRST, LAST, 0, 600, False), -598.5, True),
+    (ClockGap(FIRST, LAST, 600, 0, False), .5, False),      # no commit is between the readings
+    (ClockGap(FIRST, LAST, 600, 0, False), 603, False),
+    (ClockGap(FIRST, SECOND, 600, 0, False), 2, False)])    # a later commit has the right time
+def test_a_time_within_a_clock_gap(description: Any, gap: ClockGap, time: float,
+                                   is_refused: bool) -> None:
+    description = changed(description, clock_gaps=(gap,))
+    if is_refused:
+        with pytest.raises(Nothing, match='NEO cannot know the state'):
+            truncate.check_clock(CLIENTS, description, tid_at(1e9 + time))
+    else:
+        truncate.check_clock(CLIENTS, description, tid_at(1e9 + time))

@@ -69,10 +69,11 @@ def describe_idle(master: MasterWithServing, peer: Peer, packet: DescribeIdle,
     may_lag = role_of(table) is not SiteRole.ACTIVE or table.restoring or is_imported
     until = 0
     if not may_lag:
-        until = serving.transactions.idle_until(serving.clock.cautious_time())
+        until = serving.transactions.idle_until(serving.clock.agreed_time())
     now = tid_at(serving.clock.time())
     # The confirmation only shows that no other primary has committed before the request arrived.
-    answer = DescribeIdle.Answer(master.tables.history_of(table), last, until, now, restores.read())
+    answer = DescribeIdle.Answer(master.tables.history_of(table), last, until, now, restores.read(),
+                                 serving.clock_watch.gaps())
 
     def confirmed() -> None:
         if peer.connection in master.peers:

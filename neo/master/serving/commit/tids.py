@@ -7,12 +7,13 @@ from typing import Any
 from ....cluster.ids import first_ttid, tid_after, tid_at, time_of
 from ....cluster.nodes.context import Context
 from ....cluster.nodes.node import Node, Peer, Refused
+from ....cluster.nodes.system_clock import NOISE
 from ....cluster.placement import Placement
 from ....protocol import limits
 from ....protocol.limits import CLOCK_TOLERANCE, MAX_TTIDS_AHEAD
 from ....protocol.packets import DropLocked, Error, Finish, Lock
 from ....protocol.types import ErrorCode, Spent
-from ...new_timelines import clock_correction
+from ...new_timelines import clock_correction, followed_offsets
 from ...tables import Tables
 
 # Why a storage does not lock what its client has not stored there as it says.
@@ -216,19 +217,22 @@ class Transactions:
 
 
 class Clock:
-    """`offsets` are the seconds by which each storage's clock is ahead of this master's.  Tids
-    never run ahead of what the storages consider plausible."""
+    """The time for tids, which never runs ahead of what the storages consider plausible.  An offset
+    is the seconds by which a storage's clock is ahead of `node.now`."""
 
-    def __init__(self, node: Node, offsets: Collection[float], last_tid: int) -> None:
+    def __init__(self, node: Node, storages: Collection[Peer], last_tid: int) -> None:
         self._node = node
+        self._followed = followed_offsets(storages)
+        offsets = [peer.data.clock_offset for peer in storages]
         self._ahead = max(offsets)              # the largest offset
         votes = sorted([0.0, *offsets])
         self._behind = min(0.0, votes[(len(votes) - 1) // 2])
         self.is_behind = votes[len(votes) // 2] > CLOCK_TOLERANCE       # … half of the nodes
-        self._offset = clock_correction(offsets)    # what is added to the clock of this master
-        if self._offset:
+        self._offset = clock_correction(node, self._followed.values())      # added to `node.now`
+        if self._offset < node.system_clock.followed:
             node.log('the clock of this master is %.0f s ahead of those of all storages: it is not'
-                     ' used for tids', -self._ahead, level=logging.WARNING)
+                     ' used for tids', node.system_clock.followed - self._offset,
+                     level=logging.WARNING)
         elif min(offsets) > CLOCK_TOLERANCE:
             node.log('the clock of this master is %.0f s behind those of all storages',
                      min(offsets), level=logging.WARNING)
@@ -240,10 +244,29 @@ class Clock:
     def time(self) -> float:
         return self._node.now + self._offset
 
+    def learn(self, storage: str, offset: float) -> None:
+        """Record a storage's offset, with the steps of its clock that have lasted."""
+        self._followed[storage] = offset
+
+    def follow(self) -> bool:
+        """Take up a step forward that has lasted, and return whether there was one."""
+        offset = clock_correction(self._node, self._followed.values())
+        if offset - self._offset <= NOISE:
+            return False
+        self._node.log("tids follow the system's clock, by %.0f s", offset - self._offset)
+        self._offset = offset
+        return True
+
+    def agreed_time(self) -> float:
+        """Return a time that tids and most nodes have reached, for the end of a backup."""
+        votes = sorted([self._node.system_clock.followed, *self._followed.values()])
+        return max(0.0, self._node.now + min(self._offset, votes[(len(votes) - 1) // 2]))
+
     def cautious_time(self) -> float:
-        """Return a time that this master and most nodes have reached, for removing history."""
+        """Return a time that this master and most nodes have reached, for removing history.  It
+        follows no step: that would end holds, and age the tids that were given before."""
         return max(0.0, self._node.now + self._behind)
 
     def ahead(self, tid: int) -> float:
         """Return how many seconds `tid` is ahead of every clock."""
-        return time_of(tid) - self._node.now - max(self._ahead, 0.0)
+        return time_of(tid) - self._node.now - max(self._ahead, self._offset, 0.0)

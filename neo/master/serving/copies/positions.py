@@ -56,7 +56,8 @@ class Positions(Context):
         if tid < max(1, packed_so_far(self._tables.in_force.last_pack)):
             return inf
         # After a quiet night, the last commit that it has is much older than the first it lacks.
-        since = max(time_of(tid), self._current_at.get(id, 0.0))
+        committed = time_of(tid) - self._node.system_clock.followed     # by the clock of `now`
+        since = max(committed, self._current_at.get(id, 0.0))
         return max(0.0, float(self._node.now - since))
 
     def _at_risk(self) -> list[Peer]:
@@ -100,7 +101,7 @@ class Positions(Context):
         if peer not in self._reporters or self._tids[peer.id] < self._wanted:
             return False
         kept = self._tables.in_force.policies.keep_history
-        return bool(abs(self._node.now - time_of(self._tids[peer.id])) < FRESH * kept)
+        return bool(abs(self._node.followed_time() - time_of(self._tids[peer.id])) < FRESH * kept)
 
     def _ask(self, peer: Peer, last: int) -> None:
         if peer in self._reporters and self._tids[peer.id] >= last:

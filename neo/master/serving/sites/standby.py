@@ -93,7 +93,8 @@ class Standby:
         if not self._tables.in_force.follows:
             return None
         now, lag, last = self._node.now, self._lag, self.last_shown
-        as_of = max(self._as_of, time_of(last) if last and time_of(last) < now else 0.0)
+        committed = time_of(last) - self._node.system_clock.followed    # by the clock of `now`
+        as_of = max(self._as_of, committed if last and committed < now else 0.0)
         if self._follower() is None and now - self._since > FOLLOWER_WAIT:
             lag = UNKNOWN._replace(trouble=NOBODY)
         elif lag.transactions == 0 and now - self._as_of > FRESH:
@@ -209,7 +210,7 @@ class Standby:
         history = self._truncation.new_timeline(event)
         table = table.with_upstream(table.upstream._replace(whole=last, ended=history))
         if epoch is not None:
-            table = table.with_site(Site(epoch, history, False, int(node.now), None))
+            table = table.with_site(Site(epoch, history, False, int(node.followed_time()), None))
         if operator is not None:        # only a switchover has none, and it loses nothing
             table = table.suspending_deletion('a promotion' if epoch is None else 'a takeover')
             table = self._completeness.promoted(table)

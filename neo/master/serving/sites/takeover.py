@@ -51,7 +51,7 @@ class Sites:
         # After an outage, the standby may have taken over.  Nobody decides that within seconds.
         active = max(time_of(transactions.last_told), tables.in_force.site.time)
         self.holds_commits = (holds.awaits_standby() and not tables.in_force.read_only
-                              and node.now - active > RESTART_IDLE)
+                              and node.followed_time() - active > RESTART_IDLE)
         if self.holds_commits:
             node.set_timer(CHECK, node.now + RESTART_CHECK, lambda node: self.allow_commits())
 
@@ -228,7 +228,7 @@ class Sites:
         else:
             promotion = table.upstream.ended if table.upstream else self._tables.history
             table = table.suspending_deletion('a takeover')
-            table = table.with_site(Site(epoch, promotion, False, int(node.now), None))
+            table = table.with_site(Site(epoch, promotion, False, int(node.followed_time()), None))
             self._commands.write(peer, request_id, self._completeness.promoted(table), answer)
 
     def _drill_text(self, table: PartitionTable, dry_run: bool) -> str:

@@ -1,0 +1,161 @@
+"""What a primary does when the system's clock steps."""
+from typing import Any
+
+import pytest
+
+from neo.cluster.ids import tid_at, time_of
+from neo.cluster.monitoring.problems import CLOCK
+from neo.cluster.nodes.system_clock import LASTING
+from neo.master.serving.commit.clock_watch import FOLLOWS, STAYS
+from neo.protocol import packets
+from neo.protocol.types import ClockGap
+
+from .conversation import Party
+from .timed import DAY, Timed
+
+HOUR = 3600
+
+
+class Site(Timed):
+    """It is its master's meter.  The storages have the master's clock, unless they are `apart`."""
+
+    def __init__(self) -> None:
+        self.step_of_clock = 0.0
+        self.apart = False
+        self.has_older_storages = False
+        super().__init__()
+        self.master = self.talk.node
+        self.master.meter = self
+        self.wait(2)
+
+    def clock_step(self) -> float:
+        return self.step_of_clock
+
+    def own_processor(self) -> float:
+        return 0.0
+
+    def answer_to(self, peer: Party, packet: Any) -> Any:
+        if type(packet) is not packets.TellVitals:
+            return super().answer_to(peer, packet)
+        now = self.talk.now
+        if self.has_older_storages:
+            return packet.Answer(None)
+        if self.apart:
+            return packet.Answer(None, now, now)
+        return packet.Answer(None, now + self.step_of_clock, self.master.followed_time())
+
+    def wait(self, seconds: float) -> None:
+        for _ in range(int(seconds)):
+            self.run(1)
+
+    def set_clock(self, step: float, seconds: float = 3) -> None:
+        self.step_of_clock = step
+        self.wait(seconds)
+
+    def lead(self) -> int:
+        """Commit, and return by how much the tid is ahead of the monotonic time."""
+        return round(time_of(self.write(oids=(0,))) - self.talk.now)
+
+    @property
+    def warning(self) -> str:
+        return ''.join(it.text for it in self.master.problems if it.kind == CLOCK.name)
+
+    def idle(self) -> Any:
+        return self.ask(self.client, packets.DescribeIdle())
+
+    def gaps(self) -> list[ClockGap]:
+        return [gap for gap in self.idle().clock_gaps if gap.behind or gap.ahead]
+
+
+@pytest.mark.parametrize('step', [60, HOUR, DAY])
+def test_tids_follow_a_step_that_has_lasted(step: int) -> None:
+    site = Site()
+    before = site.write(oids=(0,))
+    site.wait(1)
+    site.set_clock(step, LASTING - 5)
+    assert FOLLOWS in site.warning
+    assert site.lead() == 0
+    within = site.serving.transactions.last_told
+    site.wait(10)
+    assert (site.lead(), site.warning) == (step, '')
+    gap, = site.gaps()
+    assert (gap.behind, gap.is_open) == (step, False)
+    assert before <= gap.first < within <= gap.last < site.serving.transactions.last_told
+    assert time_of(site.idle().until) == pytest.approx(site.talk.now + step, abs=1)
+    assert site.serving.holds.now() <= site.talk.now        # nothing is removed earlier
+
+
+@pytest.mark.parametrize('step', [HOUR, -HOUR, 400 * DAY])
+def test_a_brief_jump_leaves_no_trace(step: int) -> None:
+    site = Site()
+    site.set_clock(step, LASTING - 5)
+    gap, = site.gaps()
+    site.set_clock(0, 20)
+    assert (site.lead(), site.warning) == (0, '')
+    assert site.idle().clock_gaps == (ClockGap(gap.first, gap.first, 0, 0, False),)
+
+
+@pytest.mark.parametrize('step', [DAY + 60, -60])
+def test_other_steps_wait_for_a_restart(step: int) -> None:
+    site = Site()
+    site.set_clock(step, LASTING + 10)
+    assert site.lead() == 0
+    assert STAYS in site.warning
+    gap, = site.gaps()
+    assert (gap.behind - gap.ahead, gap.is_open) == (step, True)
+    assert gap.last >= site.serving.transactions.last_told
+
+
+def test_a_small_step_is_followed_without_a_warning() -> None:
+    site = Site()
+    site.set_clock(4)
+    assert not site.warning
+    site.wait(LASTING + 5)
+    assert (site.lead(), site.gaps()) == (4, [])
+    assert time_of(site.idle().until) == pytest.approx(site.talk.now + 4, abs=1)
+
+
+def test_a_second_step_has_its_own_gap_and_its_own_ten_minutes() -> None:
+    site = Site()
+    site.set_clock(60, LASTING - 5)
+    site.set_clock(HOUR, 20)
+    assert site.lead() == 0
+    first, second = site.gaps()
+    assert (first.behind, first.last, second.behind) == (60, second.first, HOUR)
+
+
+@pytest.mark.parametrize('reason', ['apart', 'has_older_storages'])
+def test_the_storages_outvote_the_primary(reason: str) -> None:
+    site = Site()
+    setattr(site, reason, True)
+    site.set_clock(HOUR)
+    assert STAYS in site.warning
+    site.wait(LASTING + 5)
+    assert (site.lead(), site.gaps()) == (0, [])
+    site.next_term()
+    assert site.lead() == 0
+
+
+def test_the_next_term_continues_a_gap_only_if_it_has_the_same_one() -> None:
+    site = Site()
+    site.set_clock(HOUR)
+    last = site.write(oids=(0,))
+    site.next_term()
+    site.wait(3)
+    gap, = site.gaps()
+    assert gap.is_open and gap.first < last
+    site.step_of_clock = 0              # as for a master that has just started
+    site.next_term()
+    site.wait(3)
+    assert site.gaps() == [gap._replace(last=last, is_open=False)]
+
+
+def test_a_gap_covers_the_tids_that_wait_for_the_clock() -> None:
+    site = Site()
+    site.set_clock(-HOUR)
+    last = site.write(oids=(0,))
+    site.step_of_clock = 0
+    site.next_term()
+    site.wait(3)
+    gap, = site.gaps()
+    assert last + 10 ** 6 < gap.last < tid_at(time_of(last) + 2)

@@ -1,0 +1,45 @@
+"""The system's clock steps under a running server.  Only Python's `time.time` is changed."""
+import re
+import shlex
+import time
+from collections.abc import Callable
+from pathlib import Path
+
+from ..forkserver import ROOT
+from .servers import Server
+from .test_restores import at
+
+STEP = 600
+CLOCK = '''import os, time
+real = time.time
+time.time = lambda: real() + %d * os.path.exists(%r)
+'''
+
+
+def test_a_time_after_a_step_never_gives_the_spoiled_state(
+        new_server: Callable[..., Server], backup: Path, tmp_path: Path) -> None:
+    stepped = tmp_path / 'stepped'
+    (tmp_path / 'sitecustomize.py').write_text(CLOCK % (STEP, str(stepped)))
+    server = new_server('volume', BACKUP=backup)
+    server.wrapper = ['env', 'PYTHONPATH=%s:%s' % (tmp_path, ROOT)]
+    server.start().edit('morning')
+    stepped.touch()
+    assert "10 min behind the system's clock" in server.wait_status('tids and the clock differ')
+    good = server.edit('good') + STEP
+    server.edit('spoiled')
+    server.wait_backup()
+
+    refusal = server.ctl('truncate', '-y', good, status=1)
+    by_clock = re.findall('(0x[0-9a-f]+) for that time by the clock', refusal)
+    assert '1 transaction would be removed' in server.ctl('truncate', '--dry-run', *by_clock)
+    assert 'nothing would be removed' in server.ctl('truncate', '--dry-run', time.time() + STEP)
+
+    refusal = server.ctl('restore', '--in-place', '-y', at(good), status=1)
+    assert 'NEO cannot know the state' in refusal
+    assert server.names() == 'good morning spoiled'
+    first, _ = re.findall('To restore this state, run `neoctl (.*)`', refusal)
+    server.ctl(*shlex.split(first), '-y')
+    assert server.names() == 'good morning'
+
+    server.stop()
+    server.start().wait_status('OK')
