@@ -3,7 +3,7 @@ from neo.backup.store.branches import OrLatest
 from neo.cluster.ids import tid_at, time_of
 from neo.protocol.types import ClockGap
 from neo.restoring.catalog import Point
-from neo.restoring.resolve import Fork, Offer, Request, resolve
+from neo.restoring.resolve import Fork, Offer, Refusal, Request, resolve
 
 from .lives import HOUR, Life, second
 from .test_lookup import at, candidates, state_at
@@ -63,3 +63,34 @@ def test_a_clock_that_has_come_back_leaves_no_doubt() -> None:
     life.directory.timelines.add((), (), [life.gap._replace(behind=0)])
     assert life.directory.timelines.read().clock_gaps == ()
     assert state_at(life, time_of(life.good) + 1) == life.good
+
+
+def test_the_last_commit_of_a_gap_does_not_end_the_doubt() -> None:
+    life = Stepped(behind=HOUR)
+    life.directory.timelines.add((), (), [life.gap._replace(last=life.spoiled)])
+    assert candidates(life, time_of(life.good) + HOUR + 1) == {life.good, life.spoiled}
+
+
+def test_a_commit_in_a_second_gap_does_not_end_the_doubt_of_the_first() -> None:
+    life = Stepped(behind=HOUR)
+    middle = tid_at(time_of(life.good) + 100)
+    life.directory.timelines.add((), (), [life.gap._replace(last=middle),
+                                          life.gap._replace(first=middle, behind=2 * HOUR)])
+    assert candidates(life, time_of(life.spoiled) + 1) == {life.before, life.good, life.spoiled}
+
+
+def test_the_refusal_says_which_state_is_which() -> None:
+    life = Stepped(behind=HOUR)
+    fork = at(life, time_of(life.good) + 1)
+    assert isinstance(fork, Fork) and 'the last is by the tids' in fork.reason
+    assert [point.tid for point in fork.candidates] == [life.before, life.good]
+
+
+def test_a_time_by_the_clock_may_precede_the_backup() -> None:
+    life = Stepped(behind=HOUR)
+    first = tid_at(time_of(life.earlier) - HOUR)
+    life.directory.timelines.add((), (), [life.gap._replace(behind=0),
+                                          life.gap._replace(first=first)])
+    fork = at(life, time_of(life.earlier) + 1)
+    assert isinstance(fork, Fork) and 'only by the tids' in fork.reason
+    assert isinstance(at(life, time_of(life.earlier) - 5), Refusal)
