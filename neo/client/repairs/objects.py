@@ -1,54 +1,61 @@
 """Brings back a deleted item, and replaces a missing object or a blob's lost file."""
-import tempfile
 from collections.abc import Iterator
-from contextlib import contextmanager, nullcontext
+from contextlib import contextmanager, nullcontext, suppress
 from typing import Any
 
 from ZODB.blob import Blob
 from ZODB.Connection import Connection
-from ZODB.POSException import POSKeyError
+from ZODB.POSException import POSError, POSKeyError
 from ZODB.utils import p64
 
-from .past import Past, missing_behind, open_past
+from .item_copies import ItemCopy
+from .past import Past, open_past
 from .transactions import RepairError, find, number_of, opened
 
 
 def recover_item(container: Any, name: Any, past: Past) -> Any:
-    """Copy `container[name]` with all its contents from the past, and return the copy.
+    """Copy `container[name]` with all its contents from the past, and return the copy.  Its
+    references to other objects that still live lead to those.
 
     Zope's subscribers use the transaction of the thread, so this commits the container's own
     transaction, with whatever else it has changed.  Raise RepairError.
     """
     connection = container._p_jar
     is_zope = hasattr(container, '_importObjectFromFile')
-    if name in container:
-        raise RepairError('%r exists: rename or delete it first' % (name,))
-    with open_past(connection, past) as earlier, tempfile.TemporaryFile() as file:
+    _check_absent(container, name)
+    with open_past(connection, past) as earlier, opened(connection.db()) as live:
         try:
             if is_zope:
                 # By its path, because the container may itself be a recovered copy.
-                item = earlier.root()['Application']
+                old_container = earlier.root()['Application']
                 for step in container.getPhysicalPath()[1:]:
-                    item = item[step]
+                    old_container = old_container[step]
             else:
-                item = earlier.get(container._p_oid)
-            item = item[name]
+                old_container = earlier.get(container._p_oid)
+            item = old_container[name]
         except KeyError:
             raise RepairError('the past does not have %r there. If a pack has removed that time,'
                               ' see "Take the past from a backup" in docs/investigate.md'
                               % (name,)) from None
         if getattr(item, '_p_oid', None) is None:
             raise RepairError('%r is not a persistent object: assign it instead' % (name,))
-        missing = missing_behind(earlier, item._p_oid)
-        earlier.exportFile(item._p_oid, file)
-        file.seek(0)
+        if item._p_jar is not earlier:
+            raise RepairError('%r is an object of the database %r: assign it instead'
+                              % (name, item._p_jar.db().database_name))
+        copy = ItemCopy(item, live, _places(old_container, container))
+        copy.survey()
+        if connection._needs_to_join:   # it has no changes
+            # The survey may have taken minutes, and all commits since then could conflict.
+            connection.newTransaction(None)
+            _check_absent(container, name)
         try:
             # Plone indexes during the commit, which therefore needs the site too.
             with _as_manager(container) if is_zope else nullcontext():
                 if is_zope:
-                    container._importObjectFromFile(file, verify=False, set_owner=False)
+                    container._setObject(name, copy.store(connection), set_owner=False)
+                    container._getOb(name).manage_changeOwnershipType(explicit=0)
                 else:
-                    container[name] = connection.importFile(file)
+                    container[name] = copy.store(connection)
                 connection.transaction_manager.get().note('recover %s' % (name,))
                 connection.transaction_manager.commit()
         except BaseException:
@@ -57,11 +64,38 @@ def recover_item(container: Any, name: Any, past: Past) -> Any:
     with opened(connection.db()) as fresh:
         if name not in fresh.get(container._p_oid):
             raise RepairError('%r is absent after the commit' % (name,))
-    if missing:
+    if missing := sorted(copy.missing):
         raise RepairError('%r was recovered, but the past lacks %d of its objects, such as 0x%s:'
                           ' delete it and use an earlier past, or see "Find broken references" in'
                           ' docs/investigate.md' % (name, len(missing), missing[0].hex()))
     return container[name]
+
+
+def _check_absent(container: Any, name: Any) -> None:
+    if name in container:
+        raise RepairError('%r exists: rename or delete it first' % (name,))
+
+
+def _places(old: Any, new: Any) -> dict[bytes, bytes]:
+    """Map the oid of a past container to that of the live one, and so for those above them."""
+    past = old._p_jar
+    live = new._p_jar
+    places = {old._p_oid: new._p_oid}
+    with suppress(POSError):            # the item may not need the one that cannot be loaded
+        while True:
+            old = getattr(old, '__parent__', None)
+            new = getattr(new, '__parent__', None)
+            if getattr(old, '_p_jar', None) is not past or getattr(new, '_p_jar', None) is not live:
+                break
+            # If the container was moved since, the ones above it are not the same.
+            if old._p_oid in places or _label(old) != _label(new):
+                break
+            places[old._p_oid] = new._p_oid
+    return places
+
+
+def _label(container: Any) -> tuple[Any, Any]:
+    return container.__class__, getattr(container, '__name__', None) or container._p_oid
 
 
 @contextmanager

@@ -17,7 +17,6 @@ from ZODB.POSException import POSKeyError
 from ZODB.serialize import ObjectWriter, referencesf
 from ZODB.utils import load_current, p64, z64
 
-from ..exception import BrokenData
 from .transactions import RepairError, Restart, find
 
 # A tid, for the state just before it; the path of a restored Data.fs, with `blobs` beside it; or
@@ -106,7 +105,7 @@ def _recreate(oids: list[bytes], past: Connection, live: Connection) -> bool:
                 if is_blob_record(data):
                     # A storage takes the file away, and the copy must keep its own.
                     file = os.path.join(directory, oid.hex())
-                    copyfile(_blob_file(past, oid, tid), file)
+                    copyfile(blob_file(past, oid, tid), file)
                     storage.storeBlob(oid, serial, data, file, '', transaction)
                 else:
                     storage.store(oid, serial, data, '', transaction)
@@ -117,28 +116,8 @@ def _recreate(oids: list[bytes], past: Connection, live: Connection) -> bool:
     return True
 
 
-def missing_behind(past: Connection, oid: bytes) -> list[bytes]:
-    """Return the missing objects that this one leads to.  Raise RepairError if a blob has no file.
-    ZODB's export passes over both in silence."""
-    waiting = [oid]
-    seen = {oid}
-    missing = []
-    while waiting:
-        oid = waiting.pop()
-        try:
-            data, tid = past._storage.load(oid)
-        except (POSKeyError, BrokenData):
-            missing.append(oid)
-            continue
-        if is_blob_record(data):
-            _blob_file(past, oid, tid)
-        new = set(referencesf(data)) - seen
-        seen |= new
-        waiting += new
-    return missing
-
-
-def _blob_file(past: Connection, oid: bytes, tid: bytes) -> str:
+def blob_file(past: Connection, oid: bytes, tid: bytes) -> str:
+    """Return its path, or raise RepairError."""
     try:
         return str(past.db().storage.loadBlob(oid, tid))
     except (POSKeyError, AttributeError, TypeError):    # a FileStorage without a blob directory

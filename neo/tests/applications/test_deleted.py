@@ -5,7 +5,9 @@ import transaction
 import ZODB
 from OFS.Application import Application
 from OFS.Folder import Folder
+from ZODB.utils import u64
 
+from ...client.repairs import recover_item
 from ..daemons import Cluster
 from ..pages import files
 
@@ -23,4 +25,24 @@ def test_a_folder_comes_back() -> None:
         transaction.commit()
         exec(re.sub('0x[0-9a-f]{16}', '0x' + db.lastTransaction().hex(), script), {'app': app})
         assert app['Plone']['news'].title == 'of today'
+        db.close()
+
+
+def test_a_folder_refers_to_the_live_site_but_has_its_own_items() -> None:
+    with Cluster() as cluster:
+        db = ZODB.DB(cluster.client())
+        app = db.open().root()['Application'] = Application()
+        for name in 'news', 'archive':
+            app._setObject(name, Folder(name))
+        app['news']._setObject('moved', Folder('moved'))
+        app['news']['moved']._setObject('page', Folder('page'))
+        app['news'].related = [app, app['archive'].aq_base]
+        transaction.commit()
+        past = u64(db.lastTransaction()) + 1
+        app['archive']._setObject('moved', app['news']['moved'].aq_base)
+        app._delObject('news')
+        transaction.commit()
+        news = recover_item(app, 'news', past)
+        assert news.related[0] is app and news.related[1] is app['archive'].aq_base
+        assert news['moved']['page'].aq_base is not app['archive']['moved']['page'].aq_base
         db.close()

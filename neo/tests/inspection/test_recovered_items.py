@@ -1,15 +1,23 @@
-"""The recovery of a deleted item does not pass off an incomplete copy as whole."""
+"""A recovered item is whole, has its own parts, and refers to the live objects around it."""
+import shutil
+import time
 from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path
+from typing import Any
 
 import pytest
+import ZODB
 from BTrees.OOBTree import OOBTree
+from persistent.mapping import PersistentMapping
+from persistent.wref import WeakRef
+from transaction import TransactionManager
 from ZODB.blob import Blob
+from ZODB.utils import u64
 
 from neo.client.repairs import RepairError, recover_item
 
-from .site import Page
+from .site import Folder, Page
 from .test_rebuilds import Database
 
 
@@ -41,3 +49,207 @@ def test_an_item_with_a_missing_part_returns_and_says_so(database: Database) -> 
     with pytest.raises(RepairError, match='was recovered, but'):
         recover_item(tree, 'news', past)
     assert database.tree()['news'].title == 'news'
+
+
+def wiki_in(database: Database) -> Any:
+    """Each page has a body of its own, and they share their author."""
+    wiki = database.add(OOBTree())
+    author = database.connection.root.author = Page(name='anna')
+    for name in 'home', 'news':
+        wiki[name] = Page(__parent__=wiki, author=author, body=Page(text='old', file=Blob(b'old')))
+    news = wiki['news']
+    news.next = wiki['home']
+    news.body.page = news
+    news.weak = [WeakRef(news.body), WeakRef(author), WeakRef(wiki)]
+    database.commit()
+    return wiki
+
+
+def pack(database: Database) -> None:
+    database.db.pack(time.time() + 1e-4)
+    database.connection.cacheMinimize()
+
+
+def check_news(database: Database, name: str = 'anna') -> Any:
+    wiki = database.tree()
+    news = wiki['news']
+    assert news.__parent__ is wiki and news.next.__parent__ is wiki
+    assert news.body.page is news and news.body.text == 'old' and news.author.name == name
+    assert [it() for it in news.weak] == [news.body, news.author, wiki]
+    with news.body.file.open() as file:
+        assert file.read() == b'old'
+    return wiki
+
+
+@pytest.mark.parametrize('source', ['history', 'backup', 'backup after a pack'])
+def test_references_lead_to_the_live_objects(database: Database, source: str) -> None:
+    wiki = wiki_in(database)
+    wiki['news'].author.name = 'berta'  # a pack leaves nothing of this transaction
+    database.commit()
+    past = database.now() if source == 'history' else database.copy()
+    wiki['news'].author.name = 'carla'
+    wiki.pop('news').body.text = 'spoiled'
+    database.commit()
+    if 'pack' in source:
+        pack(database)
+    recover_item(wiki, 'news', past)
+    wiki = check_news(database, 'carla')
+    assert wiki['news'].next is wiki['home'] and wiki['news'].author is wiki['home'].author
+
+
+def test_an_older_version_shares_no_part_with_the_renamed_item(database: Database) -> None:
+    wiki = wiki_in(database)
+    past = database.now()
+    wiki['renamed'] = wiki.pop('news')          # the recovery commits that too
+    recover_item(wiki, 'news', past)
+    wiki = check_news(database)
+    assert wiki['news'].body.file is not wiki['renamed'].body.file
+    assert wiki['news'].author is wiki['renamed'].author
+
+
+def test_contents_that_were_moved_or_are_still_indexed(database: Database) -> None:
+    site = database.add(OOBTree({'news': Folder(), 'archive': Folder()}))
+    moved = site['news'].add('moved', Page())
+    site['index'] = indexed = site['news'].add('indexed', Page(body=Page()))
+    database.commit()
+    past = database.now()
+    site['archive'].add('moved', site.pop('news')._tree.pop('moved'))
+    database.commit()
+    news = recover_item(site, 'news', past)
+    assert news._tree['moved'] is moved
+    assert news._tree['indexed'].__parent__ is news
+    assert news._tree['indexed'].body is not indexed.body
+
+
+def test_a_container_that_was_moved_keeps_its_former_parent_apart(database: Database) -> None:
+    site = database.add(OOBTree({'old': Page(), 'new': Page()}))
+    folder = site['folder'] = Tree({'news': Page(section=site['old'])})
+    folder.__parent__ = site['old']
+    database.commit()
+    past = database.now()
+    folder.__parent__ = site['new']
+    del folder['news']
+    database.commit()
+    assert recover_item(folder, 'news', past).section is site['old']
+
+
+class Tree(PersistentMapping):
+    __parent__: Any = None
+
+
+@pytest.mark.parametrize('is_packed', [False, True])
+def test_equal_oids_of_another_database_mean_nothing(database: Database, tmp_path: Path,
+                                                     is_packed: bool) -> None:
+    with closing(Database(tmp_path / 'other')) as other:
+        wiki = wiki_in(other)
+        other.connection.root.third = Page()
+        wiki['news'].third = WeakRef(other.connection.root.third)
+        other.commit()
+    wiki = wiki_in(database)
+    wiki['home'].author.name = 'berta'
+    wiki['renamed'] = wiki.pop('news')
+    database.connection.root.third = Page()
+    database.commit()
+    if is_packed:
+        pack(database)
+    recover_item(wiki, 'news', tmp_path / 'other/Data.fs')
+    assert check_news(database)['news'].third() is None
+
+
+@pytest.mark.parametrize('packed', [None, 'fork', 'live'])
+def test_a_copy_that_has_gone_its_own_way(database: Database, tmp_path: Path,
+                                          packed: str | None) -> None:
+    wiki = wiki_in(database)
+    shutil.copytree(database.directory, tmp_path / 'fork')
+    wiki['later'] = Page(text='of the live one')
+    wiki['home'].author.name = 'berta'
+    database.commit()
+    if packed == 'live':
+        pack(database)
+    with closing(ZODB.DB(str(tmp_path / 'fork/Data.fs'))) as fork:
+        with fork.transaction() as connection:
+            connection.root.author.name = 'carla'
+            body = Page(text='of the fork')
+            connection.add(body)
+            connection.root.tree['new'] = Page(body=body, author=connection.root.author)
+        if packed == 'fork':
+            fork.pack(time.time() + 1e-4)
+    assert body._p_oid == wiki['later']._p_oid
+    new = recover_item(wiki, 'new', tmp_path / 'fork/Data.fs')
+    assert new.body.text == 'of the fork' and new.author is wiki['home'].author
+
+
+@pytest.mark.parametrize('is_packed', [False, True])
+def test_a_fork_that_has_ended_before_the_live_commits(database: Database, tmp_path: Path,
+                                                       is_packed: bool) -> None:
+    """After a pack, only the class shows that the oid names two objects."""
+    wiki = wiki_in(database)
+    shutil.copytree(database.directory, tmp_path / 'fork')
+    with closing(ZODB.DB(str(tmp_path / 'fork/Data.fs'))) as fork, fork.transaction() as connection:
+        connection.add(body := PersistentMapping())
+        connection.root.tree['new'] = Page(body=body)
+    wiki['later'] = Page() if is_packed else PersistentMapping(text='live')
+    database.commit()
+    if is_packed:
+        pack(database)
+    assert body._p_oid == wiki['later']._p_oid
+    assert recover_item(wiki, 'new', tmp_path / 'fork/Data.fs').body == {}
+
+
+def test_a_pack_has_left_no_revision_that_the_backup_has(database: Database) -> None:
+    wiki = wiki_in(database)
+    wiki['news'].editor = wiki['editor'] = editor = Page()
+    database.commit()
+    past = database.copy()
+    editor.name = 'berta'
+    del wiki['news']
+    database.commit()
+    pack(database)
+    assert recover_item(wiki, 'news', past).editor is editor
+
+
+def test_a_live_object_that_the_past_lacks(database: Database) -> None:
+    wiki = wiki_in(database)
+    oid = wiki['news'].author._p_oid
+    database.lose(wiki['news'].author)
+    past = database.copy()
+    with database.db.transaction() as connection:
+        database.db.undo(database.db.undoLog(0, 1)[0]['id'], connection.transaction_manager.get())
+    del wiki['news']
+    database.commit()
+    assert recover_item(wiki, 'news', past).author._p_oid == oid
+
+
+def test_damage_elsewhere_is_no_obstacle(database: Database) -> None:
+    wiki = wiki_in(database)
+    past = database.now()
+    database.lose(wiki['home'].body)
+    del wiki['news']
+    database.commit()
+    recover_item(wiki, 'news', past)
+    check_news(database)
+
+
+def test_references_into_a_second_database() -> None:
+    databases: dict[str, Any] = {}
+    with (closing(ZODB.DB(None, databases=databases, database_name='main')) as db,
+          closing(ZODB.DB(None, databases=databases, database_name='users')),
+          closing(ZODB.DB(None, database_name='main')) as unrelated):
+        manager = TransactionManager()
+        connection = db.open(manager)
+        users = connection.get_connection('users')
+        users.add(author := Page())
+        root = connection.root()
+        root.update(news=Page(author=author, weak=WeakRef(author)), author=author)
+        connection.add(root['news'])
+        manager.commit()
+        past = u64(db.lastTransaction()) + 1
+        with pytest.raises(RepairError, match='third database'):
+            recover_item(unrelated.open(TransactionManager()).root(), 'news', connection)
+        root.clear()
+        author.name = 'anna'            # ZODB opens no past after a database's last commit
+        manager.commit()
+        news = recover_item(root, 'news', past)
+        assert news.author is author and news.weak() is author
+        with pytest.raises(RepairError, match="database 'users': assign it"):
+            recover_item(root, 'author', past)
