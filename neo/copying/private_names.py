@@ -16,7 +16,8 @@ from ZODB.utils import z64
 from ..history.errors import MigrationError
 
 FILE_STORAGE = ('_file', '_files.flush', '_files.get', '_index', '_ltid', '_pos',
-                '_read_data_header', '_read_txn_header', '_used_index')
+                '_read_data_header', '_read_txn_header', '_restore_index')
+INDEX = ('_data',)
 FILE_ITERATOR = '_file', '_file_size', '_pos'
 TRANSACTION = '_file', '_pos', '_tend', '_tpos'
 RECORD_ITERATOR = '_pos', '_tend'
@@ -44,6 +45,7 @@ def check_filestorage() -> None:
             storage.tpc_vote(metadata)
             storage.tpc_finish(metadata)
             _check('ZODB', storage, FILE_STORAGE)
+            _check('ZODB', storage._index, INDEX)
         with closing(FileIterator(path)) as iterator:
             _check('ZODB', iterator, FILE_ITERATOR)
             transaction = next(iterator)

@@ -20,15 +20,15 @@ from ..private_names import check_filestorage
 from .mentions import Mentions
 from .revision_chains import RevisionChains
 
-_OID_AND_LENGTH = Struct('>Q26xQ')      # in the header of a record
-_POINTER = 8                            # bytes that a record without data has instead
+OID_AND_LENGTH = Struct('>Q26xQ')       # in the header of a record
+POINTER = 8                             # bytes that a record without data has instead
 _FIRST = len(packed_version)            # the place of the first transaction
 _STATUS = 16                            # its offset in a transaction, after the tid and the length
 _CHECKPOINT = b'c'                      # the status of a transaction that is being written
 _REMEMBERED = 10_000                    # transactions whose places are kept
 # What ZODB raises if a header, or a pointer to earlier data, makes no sense.  A wrong pointer can
 # make it read any bytes as a length.
-_NONSENSE = CorruptedError, ValueError, OverflowError, MemoryError, POSKeyError
+NONSENSE = CorruptedError, ValueError, OverflowError, MemoryError, POSKeyError
 
 
 class Outline(NamedTuple):
@@ -72,7 +72,7 @@ class DataFile:
                     self._remember(tid, place, transaction._tend - place)
                     yield transaction
                 place = end
-        except _NONSENSE:
+        except NONSENSE:
             pass                        # a header that is not whole may be on its way
         finally:
             iterator.close()
@@ -100,7 +100,7 @@ class DataFile:
             file.seek(place + _STATUS)
             if file.read(1) in (b'', _CHECKPOINT):
                 return True
-        with closing(FileIterator(self.path, pos=place)) as again, suppress(*_NONSENSE):
+        with closing(FileIterator(self.path, pos=place)) as again, suppress(*NONSENSE):
             return next(again, None) is not None        # it has ended meanwhile
         return False
 
@@ -109,7 +109,7 @@ class DataFile:
         iterator = iter(transaction)
         try:
             records = list(iterator)
-        except _NONSENSE:
+        except NONSENSE:
             raise self._damaged(iterator._pos)
         if iterator._pos != iterator._tend:
             raise self._damaged(iterator._pos)
@@ -120,7 +120,7 @@ class DataFile:
         iterator._pos = place
         try:
             return next(iterator)
-        except (*_NONSENSE, StopIteration):
+        except (*NONSENSE, StopIteration):
             raise self._damaged(place)
 
     def check_intact(self) -> None:
@@ -131,13 +131,13 @@ class DataFile:
             if chains is None and self._checks_oids:
                 chains = RevisionChains(file)
             iterator = iter(transaction)
-            with suppress(*_NONSENSE):
+            with suppress(*NONSENSE):
                 for record in iterator:
                     if chains is None:
                         continue
                     file.seek(record.pos)
-                    if not chains.add(file.read(DATA_HDR_LEN), record.pos, transaction._tpos):
-                        raise self._broken_chain(record.pos)
+                    if not chains.add(file.read(DATA_HDR_LEN), record.pos, transaction):
+                        raise broken_chain(self.path, record.pos)
             if iterator._pos != iterator._tend:
                 raise self._damaged(iterator._pos)
 
@@ -164,12 +164,12 @@ class DataFile:
             header = file.read(DATA_HDR_LEN)
             if len(header) < DATA_HDR_LEN:
                 raise self._damaged(place)
-            oid, size = _OID_AND_LENGTH.unpack(header)
-            end = place + DATA_HDR_LEN + (size or _POINTER)
+            oid, size = OID_AND_LENGTH.unpack(header)
+            end = place + DATA_HDR_LEN + (size or POINTER)
             if end > last_end:
                 raise self._damaged(place)
-            if chains is not None and not chains.add(header, place, transaction._tpos):
-                raise self._broken_chain(place)
+            if chains is not None and not chains.add(header, place, transaction):
+                raise broken_chain(self.path, place)
             if oid > highest_oid:
                 highest_oid = oid
             if size > largest_size:
@@ -186,6 +186,7 @@ class DataFile:
     def _damaged(self, place: int) -> DamagedSource:
         return DamagedSource('%s is damaged at byte %d' % (self.path, place))
 
-    def _broken_chain(self, place: int) -> DamagedSource:
-        return DamagedSource('%s is damaged: the record at byte %d does not point to the previous'
-                             ' revision of its object' % (self.path, place))
+
+def broken_chain(path: str, place: int) -> DamagedSource:
+    return DamagedSource('%s is damaged: the record at byte %d does not point to the previous'
+                         ' revision of its object' % (path, place))

@@ -58,10 +58,6 @@ class FileReader(IndexReader):
                 self.storage = open_filestorage(self._path, read_only=True)
                 self._open_for_loads()
 
-    def has_saved_index(self) -> bool:
-        """Return False if ZODB has built the index from the file, with any damage that it has."""
-        return bool(self.storage._used_index)
-
     def _is_replaced(self) -> bool:
         return not os.path.samestat(os.stat(self._path), os.fstat(self.storage._file.fileno()))
 

@@ -1,14 +1,17 @@
 """Finds the records of a FileStorage that name the wrong object.
 
 No checksum covers an oid.  But each record points to the previous record of its object, which
-ZODB's iterators ignore.  So a wrong oid breaks a chain, unless its record is the object's only one.
+ZODB's iterators ignore.  So a wrong oid breaks a chain, unless a pack has copied its record, or
+that is the object's only one and names an unused oid.
 """
 import os
 from collections import defaultdict
+from collections.abc import Mapping
 from struct import Struct
 from typing import BinaryIO
 
 from BTrees.fsBTree import fsBucket
+from ZODB.FileStorage.FileStorage import TransactionRecord
 from ZODB.FileStorage.format import DATA_HDR_LEN
 
 # Of the header of a record: the two parts of its oid, and the place of the previous record of that
@@ -27,19 +30,26 @@ class RevisionChains:
         # It is laid out as ZODB's fsIndex, whose methods would double the time.
         self._latest = defaultdict[bytes, fsBucket](fsBucket)
 
-    def add(self, header: bytes, place: int, transaction_place: int) -> bool:
+    def continue_from(self, buckets: Mapping[bytes, fsBucket]) -> None:
+        """Take the buckets of a saved index, instead of the records that it covers."""
+        self._latest.update(buckets.items())
+
+    def add(self, header: bytes, place: int, transaction: TransactionRecord) -> bool:
         """Note the next record, and return whether it continues the history of its object."""
         prefix, suffix, previous = _LINK.unpack_from(header)
         places = self._latest[prefix]
         latest = int.from_bytes(places.get(suffix, b''))
         places[suffix] = place.to_bytes(_PLACE)
-        if not previous or previous == latest:
+        if previous == latest:
             return True
+        # If a transaction stores an object twice, both records point to the one before.
+        is_repeated: bool = latest > transaction._tpos
+        if not previous:
+            return is_repeated or transaction.status == 'p'
         named = self._oid_at(previous) if previous < place else None
         if named is None:               # only the pointer is wrong, and no copy uses it
             return True
-        # If a transaction stores an object twice, both records point to the one before.
-        return named == prefix + suffix and latest > transaction_place
+        return named == prefix + suffix and is_repeated
 
     def _oid_at(self, place: int) -> bytes | None:
         """Return None if no record begins there."""

@@ -45,6 +45,7 @@ class FileSource(IteratedSource):
     def __init__(self, path: str, blob_dir: str | None, plan: Plan, console: Console) -> None:
         super().__init__(path, plan, console)
         self.file = path
+        self.files = (path,)
         self.blobs = self._find_blobs_in(blob_dir)
         self._data = DataFile(path, plan.checks_oids)
         self.cursor = self._data.cursor
@@ -142,8 +143,6 @@ class FileSource(IteratedSource):
         if self._indexed is not None or self.plan.verification is Verification.NONE:
             return
         self._reader.sync()
-        if not self._reader.has_saved_index():
-            self._check_without_index()
         parsed = ((oid, tid, None) for oid, tid in latest.by_oid())
         for served, found in paired(self._reader.objects(point + 1, False), parsed):
             oid, serial, _ = served
@@ -153,16 +152,6 @@ class FileSource(IteratedSource):
         for oid, _ in latest.by_oid():
             if not self._reader.has(oid) and not self.was_packed():
                 raise not_indexed(self.name, oid)
-
-    def _check_without_index(self) -> None:
-        try:
-            for _ in DataFile(self.name).outlines(with_wrapped=False):
-                pass
-        except DamagedSource as error:
-            raise MigrationError(
-                '%s. Only the index of its site shows which revisions are current, but %s.index is'
-                ' missing or unusable: copy that file too. If it is lost, --no-check copies the'
-                ' objects as ZODB finds them, and some may be wrong' % (error.damage, self.name))
 
     def recover(self, error: MigrationError) -> bool:
         if isinstance(error, OidTooHigh) and not self._is_indexed(error.oid):

@@ -27,6 +27,7 @@ class Guard(ExitStack):
         super().__init__()
         self._scratch = scratch
         self.file: str | None = None    # of the FileStorage inside the wrappers
+        self.files: list[str] = []      # a DemoStorage may have two
         self.keeps_history = self.collects = True
         self.kinds: set[str] = set()    # of the storage and its wrappers
 
@@ -36,6 +37,7 @@ class Guard(ExitStack):
         self.kinds.add(kind)
         if file is not None:
             self.file = file
+            self.files.append(file)
             options['create'] = 0
         if kind in WITH_BLOB_CACHE:
             self._replace_caches(kind, options)

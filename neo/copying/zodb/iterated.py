@@ -13,6 +13,7 @@ from ...history.records import Past, Revision, past_of
 from ...protocol.types import MAX_OID, MAX_TID
 from ..endpoints import Destination, Source, Wanted
 from ..errors import RESTARTS, DamagedSource, SourcePacked, reading, retry_notice
+from ..filestorage.unindexed import check_unindexed
 from ..limits import Limits
 from ..plan import Verification
 from .blobs import BlobFinder, NoFiles
@@ -23,6 +24,7 @@ class IteratedSource(Source):
 
     blobs: BlobFinder
     file: str | None = None     # the path of its FileStorage, which a pack replaces
+    files: tuple[str, ...] = ()     # that one, and the base of a DemoStorage
     has_placeholders = False    # `survey` has found the mark of a copy made with --no-blobs
     _indexed_inode = 0          # when `changes` was last called
 
@@ -65,9 +67,17 @@ class IteratedSource(Source):
             self._console.notify('%s has no transactions, so it is probably the wrong source'
                                  % self.name)
         if not self.plan.history:
+            self._check_unindexed()
             self.prepare_state(spool)
         elif warning := self.survey_history(time.time()):
             self._console.notify(warning)
+
+    def _check_unindexed(self) -> None:
+        if self.plan.verification is Verification.NONE:
+            return
+        with reading(self.name):
+            for file in self.files:
+                check_unindexed(file)
 
     def survey_history(self, now: float) -> str | None:
         """Return a warning if its transactions are ahead of `now`, the seconds since 1970."""

@@ -42,6 +42,7 @@ class StorageSource(IteratedSource):
         super().__init__(opened.name, plan, console)
         self.storage = opened.storage
         self.file = opened.file
+        self.files = opened.files
         self.has_file = opened.may_be_file
         self.keeps_history = opened.keeps_history
         self.blobs = BlobFinder(self, self.storage, blob_files_of(self.storage),

@@ -43,6 +43,7 @@ class OpenStorage:
     collects: bool = True
     scratch: TemporaryDirectory[str] | None = None      # has its caches
     uri: str = field(default='', repr=False)            # may have a password
+    files: tuple[str, ...] = ()                         # of all FileStorages inside it
 
     @property
     def may_be_file(self) -> bool:
@@ -109,7 +110,7 @@ def _open(uri: str, make_guard: Callable[[str], Guard]) -> OpenStorage:
         scratch.cleanup()
         raise _not_opened(uri, error)
     opened = OpenStorage(without_passwords(uri), storage, guard.file, frozenset(guard.kinds),
-                         guard.keeps_history, guard.collects, scratch, uri)
+                         guard.keeps_history, guard.collects, scratch, uri, tuple(guard.files))
     relstorage = relstorage_in(storage)
     if relstorage is not None:
         try:

@@ -18,6 +18,7 @@ from ZODB.utils import p64, u64
 
 from ...copying.errors import DamagedSource
 from ...copying.filestorage.data_file import DataFile
+from ...copying.filestorage.unindexed import check_unindexed
 from ...copying.plan import Verification
 from ...copying.transfers.witness import Misread
 from ...history.errors import MigrationError
@@ -108,15 +109,57 @@ def test_an_old_record_that_looks_like_the_latest_of_another_object(site: Site) 
     assert 'disagree about object 0x1' in said[0]
 
 
-def test_without_the_index_nothing_shows_which_record_is_current(site: Site) -> None:
+@pytest.mark.parametrize('form', ['%s', 'file://%s'])
+def test_without_the_index_nothing_shows_which_record_is_current(site: Site, form: str) -> None:
+    source = site.path if form == '%s' else form % site.path
     index = site.path.with_suffix('.fs.index')
     index.unlink()
-    copy_to_file(site.path, site.copy, history=False)
+    copy_to_file(source, site.copy, history=False)
     site.remove_copy()
     site.disguise_root()
     with pytest.raises(MigrationError, match='Data.fs.index is missing.*--no-check'):
+        copy_to_file(source, site.copy, history=False)
+    assert copy_to_file(source, site.copy, history=False, verification=Verification.NONE).last
+
+
+@pytest.mark.parametrize('form', ['%s', 'file://%s'])
+@pytest.mark.parametrize('which', [0, 1], ids=['a later revision', 'an only one'])
+def test_a_wrong_oid_that_is_newer_than_the_saved_index(site: Site, form: str, which: int) -> None:
+    source = site.path if form == '%s' else form % site.path
+    with closing(ZODB.DB(str(site.path))) as db:
+        with db.transaction() as connection:
+            connection.root()['news']['text'] = 'undone'
+        with db.transaction() as connection:    # its record has a pointer instead of data
+            db.undo(db.undoLog(0, 1)[0]['id'], connection.transaction_manager.get())
+        for number in range(8):
+            with db.transaction() as connection:
+                connection.root()['late'] = PersistentMapping(text=number)
+            if not number:
+                record = list(next(db.storage.iterator(db.lastTransaction())))[which]
+        state = state_of(site.path)
+        copy_to_file(source, site.copy, history=False)
+        site.remove_copy()
+        site.flip(record.pos + 7, u64(record.oid) ^ 1)
+        with pytest.raises(MigrationError, match='Data.fs.index is older.*stop it normally'):
+            copy_to_file(source, site.copy, history=False)
+        site.remove_copy()
+        with pytest.raises(MigrationError, match='previous revision of its object'):
+            copy_to_file(source, site.copy)
+        copy_to_file(source, site.copy, history=False, verification=Verification.NONE)
+        site.remove_copy()
+    # The site has stopped.  In the second case, a current record is damaged, but it is garbage.
+    copy_to_file(site.path, site.copy, history=False, lost_blobs=bool(which))
+    assert state_of(site.copy) == state
+
+
+def test_the_saved_index_vouches_for_the_records_that_it_covers(site: Site) -> None:
+    with closing(ZODB.DB(str(site.path))) as db:
+        with db.transaction() as connection:
+            for name in PAGES:
+                connection.root()[name]['text'] = 'late'
+        site.flip(site.pages[0] + 5)    # a new record points to it
         copy_to_file(site.path, site.copy, history=False)
-    assert copy_to_file(site.path, site.copy, history=False, verification=Verification.NONE).last
+        assert state_of(site.copy) == state_of(site.path)
 
 
 @pytest.mark.parametrize('form', ['%s', 'file://%s'])
@@ -180,6 +223,8 @@ def test_unusual_chains_of_revisions_are_no_damage(site: Site) -> None:
             copy_to_file(site.path, site.copy)
             DataFile(str(site.copy)).check_intact()
             site.remove_copy()
+            check_unindexed(str(site.path))
+            check_unindexed(shutil.copy(site.path, str(site.path) + '.without-index'))
             db.pack(packed)
         assert next(storage.iterator()).status == 'p'
 
@@ -210,8 +255,13 @@ def test_the_base_of_a_demo_uri_is_witnessed(site: Site, tmp_path: Path) -> None
     with closing(FileStorage(str(site.path), read_only=True)) as storage:
         site.flip(storage._index[p64(5)] + 7, 0x04)     # an only record, which no other points to
     FileStorage(str(changes := tmp_path / 'Changes.fs')).close()
+    source = 'demo:(file://%s)/(file://%s)' % (site.path, changes)
     with pytest.raises(Misread):
-        copy_to_file('demo:(file://%s)/(file://%s)' % (site.path, changes), site.copy)
+        copy_to_file(source, site.copy, history=False)
+    site.remove_copy()
+    site.path.with_suffix('.fs.index').unlink()
+    with pytest.raises(MigrationError, match='Data.fs.index is missing'):
+        copy_to_file(source, site.copy, history=False)
 
 
 @pytest.mark.parametrize('offset', [9, TRANS_HDR_LEN + TRANSACTION_POINTER])

@@ -53,6 +53,8 @@ class Site:
         with self.path.open('r+b') as file:
             file.seek(place + 7)
             file.write(b'\1')
+            file.seek(place + 23)       # a pointer that leads to no record hides it from the survey
+            file.write(b'\1')
 
 
 class Marked(FileTarget):

@@ -25,7 +25,7 @@ def test_each_name_in_use_is_checked() -> None:
                 used.add(node.attr)
     checked = {name.partition('.')[0] for name in (
         *private_names.FILE_STORAGE, *private_names.FILE_ITERATOR, *private_names.TRANSACTION,
-        *private_names.RECORD_ITERATOR, *private_names.RELSTORAGE)}
+        *private_names.RECORD_ITERATOR, *private_names.INDEX, *private_names.RELSTORAGE)}
     assert used - OF_NAMED_TUPLES == checked
 
 
