@@ -3,10 +3,12 @@ import glob
 import os
 import re
 import shlex
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
+
+from . import service_variables
 
 # A file hides those of the same name in the later directories: see systemd.unit(5).
 UNIT_DIRECTORIES = ('etc/systemd/system', 'run/systemd/system', 'usr/local/lib/systemd/system',
@@ -29,6 +31,7 @@ class Service(NamedTuple):
     is_replaced: bool = False   # a drop-in has another command
     is_sandboxed: bool = False  # it can write only where its unit says
     is_usual: bool = False      # its file is one of USUAL_FILES
+    variables: Mapping[str, str] = {}   # they may be secrets
 
     def path(self, word: str) -> str:
         return os.path.normpath(os.path.join(self.directory or '/', word))
@@ -51,9 +54,9 @@ def read(root: Path, site: Path) -> list[Service]:
     found = list(_units(root))
     seen: set[Path] = set()
     for path in _files(root, SUPERVISOR_FILES):
-        found += _programs(path, 'root', seen)
+        found += _programs(path, 'root', {}, seen)
     for path in _files(site, SITE_SUPERVISOR_FILES):
-        found += _programs(path, None, seen)
+        found += _programs(path, None, {}, seen)
     usual = {path.resolve() for path in _files(root, USUAL_FILES)}
     return [service._replace(is_usual=service.source.resolve() in usual) for service in found]
 
@@ -67,11 +70,13 @@ def _units(root: Path) -> Iterator[Service]:
         commands = _values('ExecStart', text)
         directory = _last('WorkingDirectory', text).lstrip('-')
         groups = [_last('Group', text), *' '.join(_values('SupplementaryGroups', text)).split()]
+        variables = service_variables.of_unit(root, _values('Environment', text),
+                                              _values('EnvironmentFile', text))
         for index, command in enumerate(commands):
             if command:
                 yield Service(unit, _words(command.lstrip('-@:+!')), _absolute(directory),
                               _last('User', text) or 'root', groups, '' in commands[index:],
-                              _last('ProtectSystem', text) == 'strict')
+                              _last('ProtectSystem', text) == 'strict', variables=variables)
 
 
 def _visible(root: Path, pattern: str) -> list[Path]:
@@ -83,26 +88,38 @@ def _visible(root: Path, pattern: str) -> list[Path]:
     return [found[name] for name in sorted(found) if found[name].is_file()]
 
 
-def _programs(path: Path, user: str | None, seen: set[Path]) -> Iterator[Service]:
-    """Yield the programs of this file, and of those that it includes.  `user` runs supervisor."""
+def _programs(path: Path, user: str | None, inherited: Mapping[str, str],
+              seen: set[Path]) -> Iterator[Service]:
+    """Yield the programs of this file, and of those that it includes.  `user` runs supervisor,
+    which gives the `inherited` variables to all of them."""
     if path.resolve() in seen:
         return
     seen.add(path.resolve())
     text = _read(path).replace('%(here)s', str(path.parent)).replace('\\\n', ' ')
     text = re.sub(r'(?m)[ \t]+;.*', '', text)
     included = []
-    for section in re.split(r'(?m)^\[', text):
+    sections = re.split(r'(?m)^\[', text)
+    for section in sections:
+        if section.startswith('supervisord]'):
+            inherited = _variables(section, inherited)
+    for section in sections:
         if section.startswith('supervisord]'):
             user = _last('user', section) or user
         elif section.startswith('include]'):
             included = _last('files', section).split()
         elif command := _last('command', section):
             yield Service(path, _words(command), _absolute(_last('directory', section)),
-                          _last('user', section) or user, [])
+                          _last('user', section) or user, [],
+                          variables=_variables(section, inherited))
     for pattern in included:
         for name in sorted(glob.glob(os.path.join(path.parent, pattern))):
             if os.path.isfile(name):
-                yield from _programs(Path(name), user, seen)
+                yield from _programs(Path(name), user, inherited, seen)
+
+
+def _variables(section: str, inherited: Mapping[str, str]) -> dict[str, str]:
+    program = section.partition(']')[0].partition(':')[2]
+    return service_variables.of_supervisor(_last('environment', section), inherited, program)
 
 
 def _files(directory: Path, patterns: Iterable[str]) -> list[Path]:

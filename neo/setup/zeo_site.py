@@ -137,6 +137,7 @@ def _accounts(conf: ZopeConf, own: list[Service],
               given: str | None) -> tuple[Account, Account, str | None]:
     """Return who starts the instance, who runs it, and a note if that is uncertain."""
     found = {}
+    unnamed = None                      # a service that any user may start
     for service in own:
         starter = _user_name(service.user)
         changed = CHANGE_OF_USER.search(' '.join(service.words))
@@ -145,7 +146,10 @@ def _accounts(conf: ZopeConf, own: list[Service],
             runner = _user_name(changed[1]) or starter
         if runner:
             groups = tuple(service.groups) if runner == starter else ()
-            found[runner] = Account(starter or runner, groups), Account(runner, groups)
+            account = Account(runner, groups, service.variables, service.directory)
+            found[runner] = account._replace(user=starter or runner), account
+        else:
+            unnamed = service
     user = given
     if user is None and len(found) == 1:
         user, = found
@@ -158,7 +162,10 @@ def _accounts(conf: ZopeConf, own: list[Service],
     elif found and user not in found and 'root' not in found:
         note = ("Zope's service runs as %s, who cannot read the key of %s"
                 % (' and '.join(sorted(found)), user))
-    accounts = found.get(user) or found.get('root') or (Account(user), Account(user))
+    account = Account(user)
+    if unnamed:
+        account = Account(user, (), unnamed.variables, unnamed.directory)
+    accounts = found.get(user) or found.get('root') or (account, account)
     return *accounts, note
 
 

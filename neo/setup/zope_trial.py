@@ -7,6 +7,7 @@ import grp
 import os
 import pwd
 import re
+from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
 from subprocess import CompletedProcess
@@ -16,6 +17,7 @@ from ..configuration.conf_syntax import UsageError, one_line
 from .grammar import CLUSTER
 from .install.checks import programs_directory
 from .install.services import call
+from .service_variables import hidden
 
 SWITCH = 'neo.scripts.setup.switch_zope'
 TRIAL = '.neo-trial'                    # the name of the zope.conf that is switched for a test
@@ -27,14 +29,23 @@ storage = ZODB.config.storageFromString(%r)
 storage.lastTransaction()
 storage.close()
 '''
-CANNOT_CONNECT = ('the user %s cannot connect to the cluster with %s, so do not switch Zope yet:'
+# What needs no cluster.
+LOAD = '''
+import io, ZConfig, ZODB.config, neo.client.Storage
+ZConfig.loadConfigFile(ZODB.config.getStorageSchema(), io.StringIO(%r))
+'''
+# The user enters the directory, not root.  If that fails, the trial still has its worth.
+IN_DIRECTORY = '/bin/sh', '-c', 'cd "$0" 2>/dev/null; exec "$@"'
+CANNOT_CONNECT = ('the user %s cannot connect to the cluster with %s, so Zope would not start:'
                   ' %s. Correct that, or give the right ones with --user and --python, and repeat'
                   ' this command')
 
 
 class Account(NamedTuple):
     user: str
-    groups: tuple[str, ...] = ()        # as in a Service
+    groups: tuple[str, ...] = ()        # as in a Service, like the next two
+    variables: Mapping[str, str] = {}
+    directory: str | None = None
 
     @property
     def is_root(self) -> bool:
@@ -43,34 +54,44 @@ class Account(NamedTuple):
         return False
 
     def run(self, *command: str) -> 'CompletedProcess[str]':
-        """Run a command as a service manager would, without the variables of root's shell."""
+        """Run a command as a service manager would, without the variables of root's shell.  The
+        output has no values of the service's variables."""
+        # The site's user may have written them, and LD_PRELOAD would run that user's code.
+        own = {} if self.is_root else self.variables
+        if self.directory and not self.is_root:
+            command = *IN_DIRECTORY, self.directory, *command
         try:
             entry = pwd.getpwnam(self.user)
             main, *more = self.groups or ['']
             group = _group_id(main) if main else entry.pw_gid
             groups = os.getgrouplist(self.user, group) + list(map(_group_id, more))
-            variables = {'HOME': entry.pw_dir, 'PATH': os.defpath, 'PYTHONDONTWRITEBYTECODE': '1'}
-            return call(*command, timeout=TIMEOUT, user=entry.pw_uid, group=group,
+            variables = {'HOME': entry.pw_dir, 'PATH': os.defpath, **own,
+                         'PYTHONDONTWRITEBYTECODE': '1'}
+            done = call(*command, timeout=TIMEOUT, user=entry.pw_uid, group=group,
                         extra_groups=groups, env=variables)
         except (OSError, KeyError) as error:
             return CompletedProcess(command, 1, str(error))
+        done.stdout = hidden(done.stdout, own)
+        return done
 
 
 def _group_id(name: str) -> int:
     return int(name) if name.isdecimal() else grp.getgrnam(name).gr_gid
 
 
-def connect(account: Account, python: str, with_eggs: Path | None, included: str) -> bool:
+def connect(account: Account, python: str, with_eggs: Path | None, included: str,
+            program: str = CONNECT) -> bool:
     """Raise UsageError if Zope could not connect.  Return False if that could not be tried.
 
-    `with_eggs` is the script of a buildout that gives its eggs to the interpreter.
+    `with_eggs` is the script of a buildout that gives its eggs to the interpreter.  With LOAD as
+    the `program`, it stops short of the connection.
     """
-    command = [python]
+    command = [python, '-P']            # Zope's script imports nothing from the working directory
     if with_eggs and 'No module named' in account.run(*command, '-c', 'import ZODB').stdout:
         if not with_eggs.is_file():
             return False
         command.append(str(with_eggs))
-    done = account.run(*command, '-c', CONNECT % ('%include ' + included))
+    done = account.run(*command, '-c', program % ('%include ' + included))
     if done.returncode:
         raise UsageError(CANNOT_CONNECT % (account.user, python, _reason(done)))
     return True

@@ -8,6 +8,7 @@ import shlex
 import subprocess
 import sys
 from argparse import ArgumentTypeError
+from collections.abc import Callable
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -73,6 +74,9 @@ If Zope's service cannot replace that file, Zope will not start. Then write
 """
 CANNOT_SWITCH = ('the user %s cannot switch %s, so Zope would not start: %s. Correct that, and'
                  ' repeat this command')
+WAY_ON = ('%s. If its service gives Zope something that this trial lacks, such as a variable that a'
+          ' script sets, add --ignore-trial')
+IGNORED = 'warning: the trial of Zope has failed, and is ignored: %s.\n\n'
 NOT_FINISHED = ('Do not switch yet: ZEO is running, so the cluster lacks its next commits. Stop'
                 ' Zope and ZEO, and repeat this command, which then copies only the rest. Do not'
                 ' pack ZEO before that')
@@ -145,6 +149,9 @@ class ReplaceZeo(SetupCommand):
                             help='copy objects whose blob file is missing (default: copy nothing)')
     future: bool = flag('--future', help='copy transactions that are more than a year ahead of the'
                         ' clock, or have oids above 2^40 (default: copy nothing)')
+    ignores_trial: bool = flag(
+        '--ignore-trial', help='continue although a trial as Zope fails to connect, or to switch'
+        ' zope.conf (default: stop)')
     is_sure: bool = flag('-y', '--yes', help='copy the likely file without asking')
     directory: Path = argument(
         '--dir', metavar='DIR', type=Path, default=OUT,
@@ -215,6 +222,8 @@ class ReplaceZeo(SetupCommand):
         _refuse_other_site(out, name, site)     # the cluster may have been stopped until now
         _step('neoctl', 'install', bundle_path(out, None), '--user', zopes.user,
               '--python', zopes.python, is_quiet=True)
+        self._try(partial(_try_loading, zopes, included))   # the connection repeats its warning
+        by_hand = self._try(partial(_try_switches, zopes, name, included))
         source = ['-s', server.data_fs]
         if server.blob_dir:
             source += ['--blob-dir', server.blob_dir]
@@ -231,7 +240,7 @@ class ReplaceZeo(SetupCommand):
             Path(server.data_fs + old_database.RETURNED).unlink(missing_ok=True)    # a second move
         # Not earlier: a cluster with an interrupted copy refuses applications.  The early run tries
         # too, so that a problem shows while the site is still up.
-        by_hand = try_zope(zopes, name, included)
+        warning = self._try(partial(_try_connections, zopes, included))
         if not is_final:
             raise UsageError(NOT_FINISHED)
 
@@ -244,7 +253,17 @@ class ReplaceZeo(SetupCommand):
         if doubt:
             print(doubt)                # the copy's output has pushed it off the screen
         print(FINISHED.format(source=server.data_fs, out=out, keep_history=keep_history)
-              + by_hand + next_step(zopes, name, included))
+              + warning + by_hand + next_step(zopes, name, included))
+
+    def _try(self, trial: Callable[[], str | None]) -> str:
+        """Return what the operator must know before the switch, or raise UsageError."""
+        try:
+            return trial() or ''
+        except UsageError as error:
+            if not self.ignores_trial:
+                raise UsageError(WAY_ON % error) from None
+            # The rest of the message is the advice that the operator has declined.
+            return IGNORED % str(error).partition('. Correct that')[0]
 
 
 def _confirmed_server(choice: 'Choice') -> 'ZeoServer':
@@ -260,18 +279,32 @@ def _confirmed_server(choice: 'Choice') -> 'ZeoServer':
     raise Declined(UNCHANGED + '. Repeat this command while ZEO runs, so that it can ask ZEO')
 
 
-def try_zope(zopes: 'Instances', cluster: str, included: str) -> str:
-    """Raise UsageError if Zope could not start on NEO.  Return the steps that its service cannot
-    take by itself."""
+def _try_loading(zopes: 'Instances', included: str) -> None:
+    """Like `_try_connections`, without what needs the cluster."""
     from .. import zope_trial
-    steps = ''
+    for zope in zopes.each:
+        if not zope.runner.is_root:
+            zope_trial.connect(zope.runner, zopes.python, zope.with_eggs, included, zope_trial.LOAD)
+
+
+def _try_connections(zopes: 'Instances', included: str) -> None:
+    """Raise UsageError if Zope could not connect."""
+    from .. import zope_trial
     for zope in zopes.each:
         if zope.runner.is_root:
             print(AS_ROOT % zope.name, flush=True)
         elif not zope_trial.connect(zope.runner, zopes.python, zope.with_eggs, included):
             print(NOT_TRIED % zope.name, flush=True)
-        if zopes.has_buildout:
-            continue
+
+
+def _try_switches(zopes: 'Instances', cluster: str, included: str) -> str:
+    """Raise UsageError if a zope.conf could not be switched.  Return the steps that its service
+    cannot take by itself."""
+    from .. import zope_trial
+    if zopes.has_buildout:
+        return ''
+    steps = ''
+    for zope in zopes.each:
         service = zope.starter, zopes.python
         try:
             obstacle = zope_trial.why_not_switched(zope.name, cluster, service)

@@ -40,6 +40,12 @@ db.close()
 '''
 # user::rw- user:1:r-- group::--- mask::r-- other::---, in the kernel's format
 ACL = struct.pack('<I' + 'HHi' * 5, 2, 1, 6, -1, 2, 4, 1, 4, 0, -1, 16, 4, -1, 32, 0, -1)
+# The installation isolates the interpreter with -I.
+NEEDY = '''#!/bin/sh
+case "$1 $PYTHONPATH $PWD" in -I*|*" /eggs "*/site) exec %s "$@";; esac
+echo "denied with $PASSWORD"
+exit 1
+'''
 TRIAL = '''
 from neo.setup.zope_trial import Account, why_not_switched
 print(why_not_switched(%r, 'main', (Account('nobody'), %r)))
@@ -88,7 +94,7 @@ def a_deployed_site() -> None:
 
     shell('chmod o-x /etc/neo/clients')
     output = shell(move, 1)
-    assert 'the user runner cannot connect' in output and 'has all data' not in output
+    assert 'the user runner cannot connect' in output and '+ neomigrate' not in output
     shell('chmod o+x /etc/neo/clients')
 
     conf = 'site/current/instance/etc/zope.conf'
@@ -213,8 +219,30 @@ def a_site_with_two_files() -> None:
     assert 'has all data of %s/site/Data.fs' % HOME in shell(move + ' -y')
 
 
+def a_site_that_needs_its_variables() -> None:
+    """Its interpreter works only as its service starts it."""
+    simple_site('site', 8100)
+    python = '%s/site/bin/python' % HOME
+    write(python, NEEDY % PYTHON)
+    shell('useradd plone && chmod +x site/bin/python && chown -R plone: site')
+    move = (MOVE % 'site').replace(PYTHON, python)
+    program = (f'[program:zope]\nuser = plone\ndirectory = {HOME}/site\n'
+               f'command = runwsgi {HOME}/site/instance/etc/zope.ini\n')
+    write('site/supervisord.conf', program + 'environment = PASSWORD="my hunter2"\n')
+    output = shell(move, 1)
+    assert 'denied with $PASSWORD' in output and 'hunter2' not in output
+    assert '+ neomigrate' not in output and 'add --ignore-trial' in output
+    output = shell(move + ' --ignore-trial')
+    assert 'is ignored' in output.partition('has all data')[2] and 'hunter2' not in output
+
+    write('site/supervisord.conf', program + '[supervisord]\nenvironment = PYTHONPATH=/eggs\n')
+    output = shell(move)
+    assert 'has all data' in output and 'warning: the trial' not in output
+
+
 @pytest.mark.release
 @pytest.mark.parametrize('scenario', [a_deployed_site, two_sites, a_site_that_root_starts,
-                                      unusual_file_systems, a_site_with_two_files])
+                                      unusual_file_systems, a_site_with_two_files,
+                                      a_site_that_needs_its_variables])
 def test_moves(scenario: Callable[[], None], tmp_path: Path) -> None:
     play(scenario, tmp_path)
