@@ -32,7 +32,7 @@ def request_of(words: Sequence[str], nodes: Sequence[NodeInfo] = ()) -> Any:
 
     def ask(request: Any) -> Any:
         if type(request) is DescribeCluster:
-            return SimpleNamespace(nodes=nodes, primary='M1', table=None)
+            return SimpleNamespace(nodes=nodes, primary='M1', table=None, clock_gaps=())
         raise Sent(request)
     command = command_of(*words)
     command.cluster = connection(ask)

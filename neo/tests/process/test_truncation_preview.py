@@ -14,6 +14,7 @@ from neo.commands.base.connection import Connection, master_addresses
 from neo.commands.truncate import Removal, as_options, loss_of
 from neo.protocol.types import Backup, BackupAge, ClockGap, ClusterState, JobProblem
 
+from ..ctl.prepared import command_of, connection
 from ..daemons import DEADLINE, Cluster, wait_for
 
 FIRST, SECOND, LAST = TIDS = [tid_at(1e9 + second) for second in range(3)]
@@ -179,3 +180,15 @@ def test_a_time_within_a_clock_gap(description: Any, gap: ClockGap, time: float,
             truncate.check_clock(CLIENTS, description, tid_at(1e9 + time))
     else:
         truncate.check_clock(CLIENTS, description, tid_at(1e9 + time))
+
+
+def test_a_clock_gap_concerns_times_and_no_tids(description: Any) -> None:
+    description = changed(description, clock_gaps=(ClockGap(FIRST, LAST, 600, 0, False),))
+
+    def prepare(point: str) -> None:
+        command = command_of('truncate', point)
+        command.cluster = connection(lambda request: description, DEADLINE)
+        command.prepare()
+    prepare(hex(SECOND))
+    with pytest.raises(Nothing, match='NEO cannot know the state'):
+        prepare('1000000001.0')
