@@ -5,6 +5,7 @@ the parent, so the copy refers to those.  Only the page leads to its body, so th
 That also holds if the page was merely renamed: the two versions must not share their body.
 """
 import os
+from collections.abc import Callable
 from contextlib import suppress
 from io import BytesIO
 from shutil import copyfile
@@ -46,16 +47,37 @@ class ItemCopy:
         self._outside: Any = None       # what the live root reaches without passing the contents
 
     # -- what is copied ---------------------------------------------------------------------------
-    def survey(self) -> None:
+    def survey(self, is_zope: bool) -> None:
         """Raise RepairError if a blob has no file."""
+        if is_zope and self._collect_if_self_contained():
+            return
         known = 0
         # The parts of newly found contents have counted as outside, so begin again.
         while known < len(self._contents):
             known = len(self._contents)
             self._outside = None
-            self._collect()
+            self._collect(self._needs_copy)
 
-    def _collect(self) -> None:
+    def _collect_if_self_contained(self) -> bool:
+        """Spare the walk through the whole database if the item refers to no other item of Zope.
+        It then owns all that it refers to, as in Zope's copy and paste."""
+        other_items = set()
+
+        def is_own(oid: bytes, folder: Any) -> bool:
+            if oid in self._places or (self._is_item(oid) and not self._was_in(folder, oid)):
+                other_items.add(oid)
+                return False
+            return True
+
+        self._collect(is_own)
+        return other_items <= self._copied
+
+    def _is_item(self, oid: bytes) -> bool:
+        with suppress(POSKeyError, BrokenData):
+            return hasattr(type(self._past.get(oid)), 'getId')
+        return False
+
+    def _collect(self, needs_copy: Callable[[bytes, Any], bool]) -> None:
         self._copied = {self._item}
         self.missing = set()
         # Each with the nearest folder of Zope on the way to it.
@@ -73,7 +95,7 @@ class ItemCopy:
             if hasattr(type(found), '_getOb'):
                 folder = found
             for target in referencesf(data):
-                if target not in self._copied and self._needs_copy(target, folder):
+                if target not in self._copied and needs_copy(target, folder):
                     self._copied.add(target)
                     waiting.append((target, folder))
 

@@ -43,7 +43,7 @@ def recover_item(container: Any, name: Any, past: Past) -> Any:
             raise RepairError('%r is an object of the database %r: assign it instead'
                               % (name, item._p_jar.db().database_name))
         copy = ItemCopy(item, live, _places(old_container, container))
-        copy.survey()
+        copy.survey(is_zope)
         if connection._needs_to_join:   # it has no changes
             # The survey may have taken minutes, and all commits since then could conflict.
             connection.newTransaction(None)

@@ -1,6 +1,7 @@
 """docs/investigate.md: what is pasted at the prompt of Zope brings back what was deleted."""
 import re
 
+import pytest
 import transaction
 import ZODB
 from OFS.Application import Application
@@ -8,6 +9,8 @@ from OFS.Folder import Folder
 from ZODB.utils import u64
 
 from ...client.repairs import recover_item
+from ...client.repairs.item_copies import _reachable
+from ..counting import calls_of
 from ..daemons import Cluster
 from ..pages import files
 
@@ -45,4 +48,30 @@ def test_a_folder_refers_to_the_live_site_but_has_its_own_items() -> None:
         news = recover_item(app, 'news', past)
         assert news.related[0] is app and news.related[1] is app['archive'].aq_base
         assert news['moved']['page'].aq_base is not app['archive']['moved']['page'].aq_base
+        db.close()
+
+
+@pytest.mark.parametrize('target', ['its own page', 'a sibling', 'its parent'])
+def test_only_a_reference_to_another_item_needs_a_search_of_the_site(target: str) -> None:
+    with Cluster() as cluster:
+        db = ZODB.DB(cluster.client())
+        app = db.open().root()['Application'] = Application()
+        for name in 'news', 'archive':
+            app._setObject(name, Folder(name))
+        app['news']._setObject('page', Folder('page'))
+
+        def find_target():
+            if target == 'its own page':
+                return app['news']['page'].aq_base
+            return app['archive'].aq_base if target == 'a sibling' else app
+
+        app['news'].related = [find_target()]
+        transaction.commit()
+        past = u64(db.lastTransaction()) + 1
+        app._delObject('news')
+        transaction.commit()
+        with calls_of(_reachable) as searches:
+            news = recover_item(app, 'news', past)
+        assert news.related[0] is find_target()
+        assert bool(searches) is (target != 'its own page')
         db.close()
