@@ -71,8 +71,8 @@ def test_a_record_that_a_pack_has_removed_needs_no_file(folder: Directory) -> No
 def test_the_advice_names_a_point_that_can_be_restored(folder: Directory, hole: Hole,
                                                        day: int) -> None:
     night(folder, 1, {})
-    night(folder, 2, {7: Blob(b'lost')}, holes=(hole,))
-    night(folder, 3, {})
+    night(folder, 2, {7: Blob(b'lost')})
+    night(folder, 3, {}, holes=(hole,))
     night(folder, 2, {7: b'pickle'}, after=0, **RESTORED)
     with pytest.raises(LeftOutBlobs, match='--at %#018x --branch 1' % tid(day)):
         expire_on(folder, 30)
