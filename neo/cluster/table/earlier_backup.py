@@ -18,9 +18,10 @@ class EarlierBackup(NamedTuple):
         return ('%s\n%s\n' % self).encode()
 
     def advice(self) -> str:
-        return ("this cluster is new, and the site's data is in the backup %s. To restore it, run"
-                ' `neoctl restore --in-place` on %s. To start with an empty site instead, run'
-                ' `neoctl resume --accept-data` there' % (self.location, self.host))
+        disk = '' if self.location.startswith(SCHEME) else ', with its disk mounted'
+        return ("this cluster is new, and the site's data may be in the backup %s. To restore it,"
+                ' run `neoctl restore --in-place` on %s%s. To start with an empty site instead, run'
+                ' `neoctl resume --accept-data` there' % (self.location, self.host, disk))
 
     def how_to_keep(self, suffix: str) -> str:
         """Return how backups can begin without the loss of this one, whose name gets `suffix`."""

@@ -1,6 +1,7 @@
 """`neoctl install` and `uninstall`."""
 import os
 import shlex
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 from ...commands.base.arguments import argument, flag
@@ -73,9 +74,15 @@ class Install(SetupCommand):
         if self.zope or self.user or self.python:
             raise UsageError('--zope, --user and --python are for application.tar, and %s is for'
                              ' the machine %s' % (self.bundle, bundle.host))
+        from ..bundles import ancestry, used_backup
         from ..install import machine
-        mode = machine.Mode(self.restart or _is_alone(), self.restart, timeout=self.timeout)
+        out = Path(self.bundle).parent
+        mode = machine.Mode(self.restart or _is_alone(), self.restart, timeout=self.timeout,
+                            has_used_backup=used_backup.is_recorded(out, bundle.layout))
         machine.install(bundle, mode, self, scratch)
+        is_in_directory = (out / ancestry.FILE).exists()        # and not copied alone
+        if bundle.host == bundle.layout.backup_host and is_in_directory and not self.dry_run:
+            used_backup.record(out, bundle.layout)
 
 
 def _is_alone() -> bool:

@@ -12,7 +12,7 @@ from ...cli.confirmation import Declined, Unasked, guard
 from ...cluster.formatting import printable
 from ...commands.base.locking import locked
 from ...configuration.conf_syntax import UsageError
-from ..bundles import sites, writing
+from ..bundles import sites, used_backup, writing
 from ..bundles.ancestry import IF_LOST, UNDONE
 from ..bundles.config_files import CURRENT
 from ..bundles.layout import Site
@@ -83,7 +83,8 @@ class Rollout:
         is_old_copy = bool(target.hosts_ahead(self._site, facts))
         bundles, are_new = target.bundles_for(self._site, facts, options.downgrade,
                                               options.old_copy)
-        mode = Mode(True, True, options.downgrade, options.timeout, str(out))
+        mode = Mode(True, True, options.downgrade, options.timeout, str(out),
+                    used_backup.is_recorded(out, layout))
         plans = _on_each(self._chosen, lambda machine: machine.ask(
             'plan', b64encode(bundles[machine.host].packed()).decode(), mode))
         before = self._chosen[0].ask('report') or {}
@@ -115,6 +116,8 @@ class Rollout:
         self._prepare([machine for machine in self._chosen if plans[machine]['preparation']], plans)
         for machine in self._chosen:
             self._change(machine, plans[machine]['pause'])
+            if machine.host == layout.backup_host:
+                used_backup.record(out, layout)
         waiting = [machine.host for machine in self._chosen
                    if plans[machine]['joins'] and not machine.ask('join')]
         if not waiting:

@@ -30,6 +30,7 @@ from .bypasses import Bypasses
 from .checks import USER
 from .configuration import Configuration, options_of
 from .earlier_backup import BackupSearch
+from .environments import EXTRAS
 from .joining import Joining
 from .peers import Peers
 from .release_switch import Programs
@@ -56,6 +57,7 @@ class Mode(NamedTuple):
     downgrade: bool = False
     timeout: float | None = None
     out: str = OUT              # the operator's directory, for advice
+    has_used_backup: bool = False       # by the record beside the bundles
 
 
 def _exists(lookup: Any) -> bool:
@@ -89,11 +91,12 @@ class Machine:
         self.runs_all_nodes = all(name in self.running for name in self._services
                                   if name not in JOBS)
         self._away: list[NodeInfo] | None = None    # those that stop, if the cluster was serving
+        self._may_create_cluster = self._has_new_storage()
         self._choose_programs()
         self._check_surroundings()
         revocations.check(bundle, self._peers, Path(mode.out))
-        self._search = BackupSearch(self._layout, self._host, self._next_version, self.changes)
-        self._may_create_cluster = self._has_new_storage()
+        self._search = BackupSearch(self._layout, self._host, self._next_version, self.changes,
+                                    mode.has_used_backup)
         if self._may_create_cluster:
             self._search.plan_file()
         self._plan_retirement()
@@ -139,13 +142,24 @@ class Machine:
         database = os.path.join(self._layout.data_directory, DATABASE)
         return STORAGE not in self.running and not os.path.exists(database)
 
+    def _cannot_read_bucket(self) -> bool:
+        """Return whether a new machine needs the bundle's programs to look for its backup: those of
+        tools/install have no S3 library."""
+        if not (self._may_create_cluster and self._bundle.backs_up_to_bucket):
+            return False
+        if checks.programs_directory() != PROGRAMS:
+            return False                # the operator maintains that environment
+        found = release_switch.inspect(CURRENT)
+        return found is not None and EXTRAS['s3'] not in found.packages
+
     def _choose_programs(self) -> None:
         """Find the directory of the nodes' programs, their oldest version and the one that will
         run, and any new release."""
         release, mode = self._bundle.release, self._mode
         is_sandboxed = not isinstance(self._manager, Supervisor)
         self._new_programs: Programs | None = None
-        if mode.has_programs and release and (mode.restarts or not self.running):
+        has_programs = mode.has_programs or self._cannot_read_bucket()
+        if has_programs and release and (mode.restarts or not self.running):
             wanted = Programs(release, self._bundle.extras, mode.downgrade)
             wanted.check(not self.changes.is_first, is_sandboxed)
             self._new_programs = None if wanted.is_current else wanted

@@ -197,7 +197,8 @@ def _lose_the_disk(site: Site) -> None:
     expect(application.returncode == 0, said)
     site.back_up()
 
-    site.type('chmod 0 %s/*.neobackup' % BACKUP)
+    # Without that record, the installer only warns.
+    site.type('rm neo-cluster/used-backup', 'chmod 0 %s/*.neobackup' % BACKUP)
     output = install_on_empty_disk()
     site.type('chmod 600 %s/*.neobackup' % BACKUP)
     site.neoctl(advised(output, 'restored it with `neoctl restore --in-place`'), '-y')
