@@ -42,7 +42,8 @@ class Maintenance(ClusterCommand):
         trouble with the only readable copy of a partition are still reported.
 
         A slow storage is not bypassed meanwhile if the stop needs it, so it slows the site.
-        Otherwise its bypass continues, even if only one copy stays readable.
+        Otherwise its bypass continues, even if only one copy stays readable. No bypass begins
+        while another copy of that storage's data is down.
 
         Maintenance lasts at most 30 days; repeat the command to extend it. Only time in which the
         cluster serves counts. When it ends, a storage that has been away for `rebuild-after` is

@@ -101,6 +101,28 @@ def test_a_bypass_begins_during_maintenance_that_leaves_a_readable_copy() -> Non
     site.bypass_s1()
 
 
+def test_no_bypass_begins_until_a_copy_that_was_stopped_for_maintenance_has_caught_up() -> None:
+    site = Machines('db1', 'db2', 'db3')
+    site.order(SetMaintenance('db2', 60))
+    site.restart_behind(1)
+    site.make_slow('S1')
+    site.run(2)
+    assert not site.bypassed
+    site.resume()
+    site.run(2)
+    assert site.bypassed == {'S1'}
+
+
+def test_a_bypass_begins_while_a_storage_of_other_partitions_is_stopped_for_maintenance() -> None:
+    site = Machines('db1', 'db2', 'db3')
+    place(site, 'S1 S2', 'S2 S3')
+    site.order(SetMaintenance('db3', 60))
+    site.restart_behind(2)
+    site.make_slow('S1')
+    site.run(2)
+    assert site.bypassed == {'S1'}
+
+
 @pytest.mark.parametrize('has_stopped', [False, True])
 def test_further_maintenance_ends_the_bypass_if_no_copy_would_remain(has_stopped: bool) -> None:
     site = Machines('db1', 'db2', 'db3')

@@ -243,6 +243,18 @@ def test_the_site_keeps_its_speed_through_maintenance_that_leaves_a_readable_cop
     site.recovers()
 
 
+def test_a_site_with_three_copies_keeps_two_while_one_is_stopped_for_maintenance() -> None:
+    site = Site(replicas=2).start()
+    Simulated(site.sim)('maintenance', 'm3')
+    stop(site, 'S3')
+    site.sickness.slow_disk('S2', .5)
+    assert not site.becomes_bypassed('S2')
+    assert 'It is not bypassed, because other copies are missing' in site.check()
+    site.sim.kill('S1')
+    site.sim.run_for(10)
+    assert site.rate() > 0
+
+
 def test_the_advice_of_maintenance_keeps_a_second_readable_copy() -> None:
     site = bypass(Site(replicas=2).start(), .5)
     neoctl = Simulated(site.sim)

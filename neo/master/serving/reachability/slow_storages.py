@@ -106,6 +106,8 @@ class SlowStorages:
             return SEVERAL_MACHINES
         if why := self.why_not_continue(ids):
             return why
+        if _lacks_another_copy(self._tables.newest, ids):
+            return UNHEALTHY_COPIES
         probes, now = self._probes, self._node.now
         if not all(probes.of(id).is_unusual() or id in probes.bypassed for id in ids):
             return AS_USUAL
@@ -127,6 +129,16 @@ def _is_intact(storage: Peer) -> bool:
     data = storage.data
     is_full = data.disk is not None and data.disk.full
     return not (is_damaged(storage) or is_full or data.unreachable)
+
+
+def _lacks_another_copy(table: PartitionTable, ids: Collection[str]) -> bool:
+    """Return whether a partition of these storages is short of a copy already.  Maintenance is no
+    excuse: whoever stopped that storage was not warned of a bypass that begins later."""
+    for cells, readable in zip(table.rows, table.readable):
+        own = cells.keys() & ids
+        if own and len(own.union(readable)) < min(table.replicas + 1, len(cells)):
+            return True
+    return False
 
 
 def _why_needed(table: PartitionTable, ids: Collection[str], intact: Collection[str]) -> str:
