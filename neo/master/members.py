@@ -25,7 +25,7 @@ class Joined:
                  'protection', 'may_be_ahead', 'given', 'locks', 'unreachable', 'disk', 'width',
                  'wide_below', 'space', 'expiry', 'client_kind', 'read_only', 'lacks_files',
                  'clock_followed',
-                 'server')
+                 'server', 'has_asked_outcomes', 'committed')
 
     def __init__(self, packet, address, session, now):
         self.identity = packet.identity
@@ -44,6 +44,8 @@ class Joined:
         self.held = None                        # TableKey of the newest it has written in this term
         self.canvassed = None                   # its Canvass.Answer
         self.settled = False                    # it was told in this term what to end
+        self.has_asked_outcomes = False         # of what a returning storage has locked …
+        self.committed = None                   # … and the Unfinished that it keeps, once known
         self.disk = None                        # of a storage: its DiskShortage
         self.lacks_files = False                # of a storage: those of large values
         self.server = None                      # of a storage: its DatabaseServer
@@ -83,8 +85,8 @@ class Joined:
                 del ttids[ttid]
 
     def end_term(self):
-        self.grant = self.held = None
-        self.settled = False
+        self.grant = self.held = self.committed = None
+        self.settled = self.has_asked_outcomes = False
 
     def holds(self, table):
         return self.held is not None and self.held >= table.key

@@ -76,6 +76,7 @@ from .serving.sites import handlers as sites_handlers
 from .serving.sites import seeding
 from .silent_storages import Suspicion
 from .starting import handlers as starting_handlers
+from .starting import late_locks
 from .starting.creation import Creation
 from .starting.forcing import Forcing
 from .starting.fresh_start import FreshStart
@@ -395,6 +396,7 @@ class Master(MasterWithServing):
 
     def admit_late(self, peer):
         """It holds the table in force."""
+        self._ask_outcomes(peer)
         if self.verification.settle_late(peer) and self.phase == RUNNING:
             self.serving.oids.send_mark(peer)
             self.announcements.describe_to(peer)
@@ -408,6 +410,11 @@ class Master(MasterWithServing):
             self.handle_late(commands.add, serving.commands.take_parked())
             serving.retiring.advance()
             serving.rebuilding.review_soon()
+
+    def _ask_outcomes(self, peer):
+        if self.serving is not None and self.verification.awaits_outcomes(peer):
+            late_locks.ask_outcomes(self, self.tables, peer, self.serving.transactions.last_told,
+                                    self.admit_late)
 
     # -- tables ---------------------------------------------------------------------------------
     def table_is_in_force(self):
@@ -549,13 +556,17 @@ class Master(MasterWithServing):
         serving.finished_restores.forget_uncommitted()
         self.status.change(RUNNING)
         self.creation.compare(tables.in_force)
-        for peer in [*tables.holders(), *members.admins.values()]:
+        late = [peer for peer in tables.holders() if self.verification.awaits_outcomes(peer)]
+        ready = [peer for peer in tables.holders() if peer not in late]
+        for peer in [*ready, *members.admins.values()]:
             self.announcements.describe_to(peer)
         self._save_reports_soon()
         serving.oids.reserve()
-        for peer in tables.holders():
+        for peer in ready:
             self._send_reports_to(peer)
             serving.replication.came(peer)
+        for peer in late:
+            self._ask_outcomes(peer)
         serving.reachability.storage_came()
         serving.checking.table_changed()
         waiting, self.waiting = self.waiting, {}

@@ -172,12 +172,21 @@ class Verification:
         self._acknowledged.begin(self._tables.history_of(table), tids)
         self._acknowledged.share_soon()
 
+    def awaits_outcomes(self, peer: Peer) -> bool:
+        """Return whether `settle_late` must first know which transactions this storage keeps.  Only
+        a running cluster can tell (late_locks.py).  After a truncation, it keeps none."""
+        data, tables = peer.data, self._tables
+        if data.settled or data.committed is not None or peer.id in tables.readers():
+            return False
+        return (self._node.phase in (ClusterState.VERIFYING, ClusterState.RUNNING)
+                and bool(in_doubt.locked_by(data.grant)) and not removal(tables.cuts, peer))
+
     def settle_late(self, peer: Peer) -> bool:
-        """Drop the unfinished transactions of a storage that has the committed table and no
+        """Resolve the unfinished transactions of a storage that has the committed table and no
         readable cell.  Return False if that is already done, or if it is too early."""
         node, tables = self._node, self._tables
         if peer.data.settled or node.phase == ClusterState.RECOVERING or self._keep is None or (
-                peer.id in tables.readers()):
+                peer.id in tables.readers() or self.awaits_outcomes(peer)):
             return False
         packet = removal(tables.in_force.cuts, peer)
         if packet and peer.data.held != tables.in_force.key:
@@ -192,7 +201,10 @@ class Verification:
                 ' this storage. To use this storage again, start it with an empty'
                 ' database') % tid_text(lost))
             return False
-        node.ask(peer, Settle(()), Obedience())
+        keep = peer.data.committed or ()
+        node.ask(peer, Settle(keep), Obedience())
+        for kept in keep:
+            node.send(peer, Unlock(kept.ttid))
         if packet:
             node.ask(peer, packet, Obedience())
         return True

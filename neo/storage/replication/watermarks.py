@@ -131,7 +131,7 @@ class Cells:
         that other copies have removed.  Replicate unpacked partitions from scratch if the records
         that mark objects as collected may have been truncated."""
         pack = table.last_pack
-        # Locked transactions will be dropped, and replicated from a source that has packed them.
+        # Locked transactions will be replicated again, from a source that has packed them.
         if pack != self._state.cells_packed or any(
                 txn.first <= pack.tid for txn in self._node.engine.locked()):
             self.behind |= {partition: Behind(complete[partition], complete[partition])

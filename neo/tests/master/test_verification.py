@@ -3,7 +3,7 @@ import pytest
 
 from neo.protocol.packets import (ClusterStateChanged, Error, FindTransactions, RequestTerm,
                                   ReserveOids, SetClusterState, Settle, TableInForce, Unlock,
-                                  WriteTable)
+                                  WhatBecameOf, WriteTable)
 from neo.protocol.limits import ABSENT_GRACE
 from neo.protocol.types import (MAX_TERM, NO_PACK, Cell, CellState, ClusterState, Copies,
                                 ErrorCode, Table, Unfinished)
@@ -312,6 +312,7 @@ def test_who_comes_back_late_without_readable_cells_drops_what_it_had():
 
     grant(newcomer, unfinished=[locked(50, 1000, 0)])
     write(storage), write(newcomer)
+    storage.reply(WhatBecameOf, 50, None)
     kinds = [type(packet) for packet, _ in newcomer.heard]
     # Before it hears that the cluster runs.
     assert kinds[-6:-3] == [TableInForce, Settle, ReserveOids]

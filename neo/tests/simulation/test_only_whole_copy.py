@@ -8,7 +8,8 @@ from neo.protocol.packets import (AddStorages, Check, DescribeCluster, DropStora
                                   SetReplicas, Tweak)
 from neo.protocol.types import MAX_TID, CheckedRow
 
-from .clusters import SLOWLY, begin, broken, content, copying, cut_off, lose, poll, whole, write
+from .clusters import (SLOWLY, begin, broken, content, copying, cut_off, disk, lose, poll, whole,
+                       write)
 
 
 def only_whole(storages: int = 2) -> Any:
@@ -262,3 +263,23 @@ def test_a_copy_that_is_not_wanted_stays_while_it_may_be_the_right_one(order: An
     sim.neoctl.ask(Check((CheckedRow(0, 'S2'),), 0, MAX_TID))
     assert sim.run_for(60, lambda: sim.primary().tables.in_force.storages() == ('S1',))
     assert content(sim, 'S1') == sim.expected
+
+
+@pytest.mark.parametrize('restarts_primary', [False, True])
+def test_a_storage_that_crashed_just_after_a_commit_keeps_the_only_whole_record(
+        restarts_primary: bool) -> None:
+    sim = begin(2, replicas=1, autostart=2)
+    write(sim)
+    done = sim.commit('C1', o2=99)
+    assert sim.run_for(1, lambda: sim.primary().serving.transactions.last_told > sim.tids[-1])
+    sim.expected = content(sim, 'S2')
+    sim.kill('S2')
+    assert disk(sim, 'S2').unfinished()
+    sim.run_for(1)
+    broken(sim, 'S1', done.tid, 2)
+    if restarts_primary:
+        sim.kill('M1')
+        sim.restart('M1')
+    sim.restart('S2')
+    sim.run_for(60)
+    whole(sim, 'S1', 'S2')
