@@ -39,8 +39,10 @@ PLANTS = {
     'in-flight': ('a backup omits references that it has read, but not written', 'backup'),
     'ahead': ('a backup gets ahead of its standby', 'standby backup'),
     'clone': ('a clone is not noticed', 'clone'),
+    'lone': ('the only readable copy is trusted', 'outage'),
+    'stand-in': ('a round outlasts the loss of the second copy', 'outage'),
 }
-FEATURES = 'failover', 'late', 'standby', 'takeover', 'backup', 'clone', 'revert'
+FEATURES = 'failover', 'late', 'standby', 'takeover', 'backup', 'clone', 'revert', 'outage'
 GRACE = 2                       # ticks, with clones
 
 
@@ -59,8 +61,10 @@ class Site:
     upstream: 'Site | None' = None
     epoch: int = 0
     term: int = 0
+    stops: int = 0              # how often the loss of a copy has stopped its round
     checked: int = -1           # the tick in which it last looked for a twin
     lost: set[Key] = field(default_factory=set)                 # before it was reverted
+    lacks: set[int] | None = None       # None, or what the only readable copy has silently lost
 
 
 class Model:
@@ -189,7 +193,8 @@ class Model:
 
     def _round(self, site: Site, id: int, standbys: dict[int, int], previous: int,
                term: int) -> Steps[None]:
-        tick = self.tick
+        tick, stops = self.tick, site.stops
+        is_held = site.lacks is not None and self.fault != 'lone'
         if self.owner[1] < site.epoch:
             self.pins.setdefault(site.id, (0, set()))
             if self.fault == 'previous':
@@ -208,7 +213,7 @@ class Model:
             self.pins['twin'], recent, before = (0, set()), [], {}
         site.checked = tick
         yield
-        referenced = {*site.revisions.values()}
+        referenced = {key for tid, key in site.revisions.items() if tid not in (site.lacks or ())}
         yield
         marker = 0 if self.fault == 'marker' else (
             8 * (previous or id) + site.id)
@@ -217,7 +222,7 @@ class Model:
             if key in before and (key, before[key][0]) in self.markers and (
                     key not in referenced or self.fault == 'rescan'):
                 entries[key] = before[key][0], before[key][1] or id
-            elif key not in referenced and not has_twin and key != id:
+            elif key not in referenced and not has_twin and not is_held and key != id:
                 entries[key] = marker, 0
         obsolete = [(key, mark) for key, mark in self.markers if entries.get(key, [None])[0] != mark
                     and mark in (marker, before.get(key, [None])[0])]
@@ -225,12 +230,14 @@ class Model:
             yield from self.request(self.markers.add, (key, marker))
         recent = [id, *recent]
         self.sealed_at[id] = self.tick
-        ripe = yield from self._ripe(site, recent, entries)
+        ripe = [] if is_held else (yield from self._ripe(site, recent, entries))
         self.lists[id] = site.id, recent, {key: entry for key, entry in entries.items()
                                            if key not in ripe}
         yield
         if self.fault != 'overlap' and (
                 (site.generation, site.term, site.standbys.keys()) != (id, term, standbys.keys())):
+            return
+        if site.stops != stops:
             return
         site.round = id
         self.doomed.update(ripe)
@@ -268,6 +275,18 @@ class Model:
         return ripe
 
     # -- features ---------------------------------------------------------------------------------
+    def _outage(self) -> Steps[None]:
+        """The second copy is away for a while, and the first one lacks some revisions."""
+        while True:
+            yield from self.sleep(self.rnd.choice([10, 100]))
+            site = self.rnd.choice(self.sites)
+            site.lacks = {tid for tid in site.revisions if self.rnd.random() < .7}
+            self.note(site, 'has one copy, which lacks %s', site.lacks)
+            if self.fault != 'stand-in':
+                site.stops += 1
+            yield from self.sleep(100)
+            site.lacks = None
+
     def _failover(self) -> Steps[None]:
         """End a term.  Its worker and its clients do not notice."""
         while True:

@@ -178,6 +178,11 @@ class PartitionTable:
         return [id for id, partitions in self.out_of_date.items()
                 if any(len(self.readable[partition]) <= self.replicas for partition in partitions)]
 
+    def has_lone_copy(self) -> bool:
+        """Return whether a partition that is meant to have several copies has one readable one."""
+        return self.replicas > 0 and any(len(readable) == 1 < len(cells)
+                                         for cells, readable in zip(self.rows, self.readable))
+
     def with_pack(self, last, collected):
         """The next one of the same primary, by which storages pack; see types.Pack."""
         return self.next(last_pack=Pack(self.packed, last,

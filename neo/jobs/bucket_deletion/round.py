@@ -75,9 +75,14 @@ class Round:
         if owner is None or owner.cluster_id != self._me.cluster_id:
             raise RequestRefused('another cluster has taken the prefix over')
 
+    def _is_held(self) -> bool:
+        """Return whether this round must release nothing.  A lone copy may have silently lost a
+        record that the absent one still has."""
+        return bool(self._settings.suspended or self._host.table.has_lone_copy())
+
     def _forget_foreign_prefix(self) -> None:
         is_previous = self._settings.current != self._job.bucket
-        may_forget = is_previous and not self._standbys() and not self._settings.suspended
+        may_forget = is_previous and not self._standbys() and not self._is_held()
         if may_forget and not any(self._referenced_keys()):
             self._host.commit(CommitRound(self._job.key, False, True))
             pins.remove(self._client, pin_of(self._me.cluster_id))
@@ -147,7 +152,7 @@ class Round:
         previous, has_twin = self._read_previous_round()
         # A worker that may not delete must not commit: its markers and announcements would stay.
         client.delete([lists.key_of(id, lists.CLOCK)])
-        is_suspended = bool(has_twin or self._settings.suspended)
+        is_suspended = has_twin or self._is_held()
         referenced = ledger.set_referenced(self._referenced_keys())
         tid = host.last_tid()
         result = self._compare(referenced)

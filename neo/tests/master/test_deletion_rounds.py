@@ -232,6 +232,42 @@ def test_a_pending_fence_prevents_the_commit(site: Site) -> None:
     assert site.refuses_to_commit(site.job.key)
 
 
+def leave_one_copy(site: Site) -> None:
+    site.write_table(site.table.outdated([(0, 'S2'), (0, 'S3')]))
+
+
+@pytest.mark.parametrize('is_in_force', [False, True])
+def test_a_round_is_not_committed_once_a_copy_is_left_alone(site: Site, is_in_force: bool) -> None:
+    site.start_worker()
+    for index in 1, 2:
+        site.delay(packets.Fill, site.storages[index])
+    leave_one_copy(site)
+    if is_in_force:
+        site.answer_all()
+    assert site.refuses_to_commit(site.job.key)
+
+
+def test_a_committed_round_ends_although_a_copy_is_left_alone(site: Site) -> None:
+    site.start_worker()
+    site.commit_round()
+    leave_one_copy(site)
+    site.answer_all()
+    assert not site.admin.hears(StopSweeping)
+
+
+def test_rounds_with_a_lone_copy_are_committed_and_are_no_stall(site: Site) -> None:
+    for index in 1, 2:
+        site.delay(packets.Fill, site.storages[index])
+    leave_one_copy(site)
+    site.answer_all()
+    for _ in range(70):
+        site.start_worker()
+        site.commit_round()
+        site.end_round(condemned=1)
+    assert rounds_of(site.settings, FIRST.id)[0] == site.job.key
+    assert 'deletion waits' in site.status.text and not site.status.problem
+
+
 def test_the_current_prefix_cannot_be_forgotten(site: Site) -> None:
     site.start_worker()
     refusal = site.refusal(site.client, CommitRound(site.job.key, False, True))

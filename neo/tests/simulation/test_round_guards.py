@@ -1,6 +1,7 @@
 """What keeps a round of deletion from marking, deleting or forgetting too much."""
 from collections.abc import Iterator
 from contextlib import closing
+from itertools import count
 from typing import Any
 
 import pytest
@@ -21,7 +22,9 @@ from neo.simulation.collecting import Calls
 from neo.simulation.inventory import Thread, record_of
 from neo.simulation.turns import Wait, in_turns
 
-from .deletion_scene import ANNOUNCE, COMMIT, CONTENT, DELETING, LEFT, OTHER, SEALING, Scene
+from .clusters import content, plant
+from .deletion_scene import (ANNOUNCE, COMMIT, CONTENT, DELETING, GRACE, LEFT, MARKING, OTHER,
+                             SEALING, Scene)
 
 NEW = LEFT._replace(generation=2)       # no round has seen it yet
 SUSPEND = SetDeletion(None, True, None)
@@ -103,6 +106,70 @@ def test_the_worker_reads_the_references_of_every_copy() -> None:
         outcome = scene.sim.do('C1', in_turns(scan))
         scene.sim.wait(outcome)
     assert outcome.result == [LEFT, LEFT]
+
+
+def lose_the_reference_on_s1(scene: Scene) -> None:
+    refer_to(scene, LEFT)
+    scene.sim.run_for(.5)
+    record, = content(scene.sim, 'S1')
+    plant(scene.sim, 'S1', record.oid, record.tid, partitions=1)
+
+
+def test_a_lone_copy_that_lacks_a_record_deletes_nothing_until_the_other_is_back() -> None:
+    with closing(Scene(MARKING, step=0, storages=2, replicas=1)) as scene, closing(scene.sim):
+        scene.run()
+        lose_the_reference_on_s1(scene)
+        scene.store.write(NEW.key, CONTENT)
+        scene.sim.kill('S2')
+        for _ in range(5):
+            assert not scene.sweep().failure
+            scene.sim.run_for(GRACE)
+        assert scene.keys(BLOBS) == [LEFT.key, NEW.key]
+        status = scene.sim.primary().serving.deletion.status()
+        assert 'deletion waits while a partition has only one readable copy' in str(status)
+        scene.sim.restart('S2')
+        for _ in range(5):
+            scene.sim.run_for(GRACE)
+            scene.sweep()
+        assert scene.keys(BLOBS) == [LEFT.key]
+
+
+@pytest.mark.release
+def test_a_copy_that_is_lost_after_the_start_of_a_round_costs_no_blob() -> None:
+    for step in count():
+        with closing(Scene(step=step, storages=2, replicas=1)) as scene, closing(scene.sim):
+            scene.run()
+            if 'delete lists' in scene.breakpoint.steps[:-1]:       # the scan has begun
+                return
+            lose_the_reference_on_s1(scene)
+            scene.sim.kill('S2')
+            scene.sim.run_for(.5)
+            scene.sweep()
+            assert scene.has(LEFT), scene.breakpoint.steps
+
+
+@pytest.mark.parametrize('storages, replicas', [(3, 2), (1, 0)])
+def test_deletion_needs_two_readable_copies_only_where_there_are_several(storages: int,
+                                                                         replicas: int) -> None:
+    scene = Scene(step=0, storages=storages, replicas=replicas)
+    with closing(scene), closing(scene.sim):
+        scene.run()
+        if replicas:
+            scene.sim.kill('S3')
+            scene.sim.run_for(.5)
+        scene.sweep()
+        assert not scene.has(LEFT)
+
+
+def test_a_lone_copy_does_not_give_up_the_pin_in_a_foreign_prefix() -> None:
+    with closing(Scene(step=0, storages=2, replicas=1)) as scene, closing(scene.sim):
+        scene.run()
+        lose_the_reference_on_s1(scene)
+        scene.sim.kill('S2')
+        ownership.take_over(scene.bucket, OTHER)
+        scene.operator.ask(LEAVE_THE_PREFIX)
+        assert not scene.sweep().failure
+        assert pins.read(scene.bucket, pin_of(scene.owner.cluster_id))
 
 
 def test_the_announced_tid_covers_commits_during_the_scan(scene: Scene) -> None:

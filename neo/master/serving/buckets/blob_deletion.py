@@ -88,6 +88,7 @@ class BlobDeletion:
         self._term = tables.term
         self._progress = Progress(notes, node.now)
         self._was_read_only = False
+        self._has_lone_copy = tables.in_force.has_lone_copy()
 
     # -- events ---------------------------------------------------------------------------------
     def table_changed(self) -> None:
@@ -97,6 +98,9 @@ class BlobDeletion:
         if self._was_read_only or self._seen not in (None, seen):
             self._progress.restart(self._node.now)
         self._was_read_only = table.read_only
+        if self._loses_a_copy(table) and self._round is not None and not self._round.is_committed:
+            self._stop('a partition has only one readable copy left')
+        self._has_lone_copy = table.has_lone_copy()
         if seen != self._seen:
             now, period = self._node.now, self._period() if self._seen else 0
             self._seen = seen
@@ -128,7 +132,7 @@ class BlobDeletion:
         round, table = self._round, self._tables.newest
         if (round is None or round.admin is None or round.is_committed or table.read_only
                 or packet.key != round.settings.generation
-                or table.policies.blobs != round.settings):
+                or table.policies.blobs != round.settings or self._loses_a_copy(table)):
             raise refused('this round of deletion was stopped')
         settings, id = round.settings, round.bucket
         if not packet.forgets:
@@ -155,7 +159,7 @@ class BlobDeletion:
             return
         self._round, now = None, self._node.now
         prefix, period = self._prefixes.get(round.bucket, Prefix()), self._period()
-        self._progress.round_ended(round.bucket, result, round.settings, now)
+        self._progress.round_ended(round.bucket, result, round.settings, now, self._has_lone_copy)
         if result.failure:
             assert round.admin is not None
             failure = 'on %s: %s' % (round.admin.id, result.failure)
@@ -185,6 +189,11 @@ class BlobDeletion:
     def _period(self) -> float:
         grace: int = self._tables.in_force.policies.blobs.grace
         return min(LONGEST, max(SHORTEST, grace / ROUNDS))
+
+    def _loses_a_copy(self, table: PartitionTable) -> bool:
+        """Return whether a worker may think that it reads several copies, while one stands in for
+        the others."""
+        return table.has_lone_copy() and not self._has_lone_copy
 
     def _admins(self) -> list[Peer]:
         return [peer for peer in self._members.admins.values() if not peer.silent]

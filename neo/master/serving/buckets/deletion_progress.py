@@ -24,10 +24,11 @@ class Progress:
         self._began, self._ended = now, {}
         self._notes.put(DELETION_PROGRESS)
 
-    def round_ended(self, bucket: bytes, result: Swept, settings: BlobSettings, now: float) -> None:
+    def round_ended(self, bucket: bytes, result: Swept, settings: BlobSettings, now: float,
+                    has_lone_copy: bool) -> None:
         passed = max(0, now - self._ended.get(bucket, self._began))
         self._ended[bucket] = now
-        if result.failure:
+        if result.failure or has_lone_copy:     # each has a message of its own
             return
         waits = self._waits()
         id = bucket.hex()

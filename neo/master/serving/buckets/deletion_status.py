@@ -37,6 +37,8 @@ def status(table: PartitionTable, prefixes: dict[bytes, Prefix], stalls: dict[by
     if settings.suspended:
         texts.append(suspension_text(settings))
         problems.append(texts[0])
+    if table.has_lone_copy():       # the missing copy is a problem already
+        texts.append('deletion waits while a partition has only one readable copy')
     for bucket in live_buckets(settings):
         prefix, url = prefixes.get(bucket.id, Prefix()), distinct_url(settings, bucket)
         others = len(problems)
