@@ -21,6 +21,7 @@ from collections import Counter
 from contextlib import contextmanager
 
 from ..client.exception import NoObject
+from ..client.core.primary_requests import PackRequest
 from ..cluster.balancing.balance import settled
 from ..protocol.limits import (CONNECT_TIMEOUT, PING_INTERVAL, RECONNECT_DELAY_MAX, RETIREMENT,
                                SHUTDOWN_GRACE, STOP_GRACE)
@@ -361,16 +362,39 @@ class Run(Scenario):
             self.packer.active = False
         if self.retention is not None:
             self.retention.end()
-        self._require(lambda: not workers.working, END, lambda: 'threads end: %s' % [
-            (a.label, a.waiting()) for a in sim.applications.values()])
         # As in neo.runtime, slices that take no time grow: else what piled up would take long.
         sim.world.slice_rows = SLICE
+        self._await_threads()
         self._settle()
         self._require(lambda: not self._moved(), REMOVE, lambda: 'rows that have moved are removed:'
                       ' %s' % self._moved())
         self._settle()                  # an automatic pack may have begun meanwhile
         self.calm.end()
         self._check(self.calm.complaints(workers.way()))
+
+    def _await_threads(self):
+        """The order of a pack is answered after the pruning, so it gets more time while that
+        advances.  No other thread does."""
+        world, applications = self.sim.world, self.sim.applications
+        progress = pruning.Progress(world)
+        began = world.now
+
+        def have_ended():
+            return not any(application.threads for application in applications.values())
+
+        while True:
+            steps = progress.steps
+            if world.run_for(END, lambda: bool(world.violations) or have_ended()):
+                break
+            waited = world.now - began
+            only_packs = all(
+                application.threads == sum(type(it) is PackRequest for it in application.waiting())
+                for application in applications.values())
+            if progress.steps == steps or waited > PRUNE or not only_packs:
+                world.violation('not within %.0f s: threads end: %s' % (
+                    waited, [(it.label, it.waiting()) for it in applications.values()]))
+                break
+        self._check()
 
     def _settle(self):
         """Wait until nothing is left.  Only pruning gets more time, and only while it advances."""

@@ -32,10 +32,6 @@ class Workers:
         self._overtakers = Overtakers(sim.world)
         self.saved_caches = None                # SavedCaches, if there are any
 
-    @property
-    def working(self):
-        return any(application.threads for application in self.sim.applications.values())
-
     def add(self, workload):
         """One more."""
         self.workloads.append(workload)

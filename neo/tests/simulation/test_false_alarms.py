@@ -14,7 +14,7 @@ from neo.protocol.packets import Finish
 from neo.protocol.types import NodeKind
 from neo.simulation.calm import ENOUGH, Calm
 from neo.simulation.history import Attempt
-from neo.simulation.run import HEAL, SETTLE, Failed, Run
+from neo.simulation.run import END, HEAL, SETTLE, Failed, Run
 from neo.simulation.simulation import Simulation
 from neo.simulation.witness import EXPECTED, SEPARATED
 from neo.simulation.world import World
@@ -181,8 +181,13 @@ class Ending(Run):
             self._settle()
         return self.sim.world.violations
 
+    def waiting_threads(self):
+        with suppress(Failed):
+            self._await_threads()
+        return self.sim.world.violations
 
-def prune_slowly():
+
+def prune_slowly(is_awaited=False):
     """Return a cluster that prunes one transaction in each step, and has just begun."""
     sim = Simulation(amounts=AMOUNTS._replace(fill_rows=1))
     sim.policies = sim.policies._replace(prunes=True)
@@ -196,9 +201,10 @@ def prune_slowly():
         yield client.order_pack(serving.transactions.last_told)
     sim.do('C1', pack())
     assert sim.run_for(5, lambda: sim.world.counts['PrunedUpTo'])
-    sim.kill('C1')                      # its request would be left until the pruning ends
-    sim.restart('C1')
-    sim.world.network.mean_delay = .05
+    if not is_awaited:
+        sim.kill('C1')                  # its request would be left until the pruning ends
+        sim.restart('C1')
+    sim.world.network.mean_delay = .1 if is_awaited else .05
     return sim
 
 
@@ -230,6 +236,30 @@ def test_pruning_that_does_not_advance_is_found(bug):
     violation, = Ending(sim).violations()
     assert "M1 has 'a pack'" in violation
     assert sim.world.now - began < 5 * SETTLE
+
+
+def test_a_thread_may_wait_for_its_pack_while_the_pruning_advances():
+    sim = prune_slowly(is_awaited=True)
+    began = sim.world.now
+    assert not Ending(sim).waiting_threads()
+    assert sim.world.now - began > END
+
+
+@pytest.mark.parametrize('bug', [StuckPruning, EndlessPruning])
+def test_a_thread_that_waits_for_pruning_that_does_not_advance_is_found(bug):
+    sim = prune_slowly(is_awaited=True)
+    began = sim.world.now
+    sim.primary().serving.pruning.__class__ = bug
+    violation, = Ending(sim).waiting_threads()
+    assert 'threads end' in violation and 'PackRequest' in violation
+    assert sim.world.now - began < 5 * END
+
+
+def test_pruning_gives_no_more_time_to_other_threads():
+    sim = prune_slowly(is_awaited=True)
+    sim.do('C1', (pause for pause in [END + 1.0]))
+    violation, = Ending(sim).waiting_threads()
+    assert 'not within %d s: threads end' % END in violation
 
 
 def test_pruning_gives_no_more_time_to_other_leftovers():
