@@ -487,6 +487,14 @@ class FilledFromTheHighest(Storage):
         self.cells.__class__ = HighestCells
 
 
+class DropsLateLocks(Master):
+    """Like NEO 2.8.  A storage that keeps what was committed seldom has a gap."""
+
+    def __init__(self, *args, **options):
+        super().__init__(*args, **options)
+        self.verification.awaits_outcomes = lambda peer: False
+
+
 class HighestCells(Cells):
 
     def table_committed(self, before, *args):
@@ -735,7 +743,7 @@ PLANTS = {
     'a lost storage stays readable': {'master': MasterThatForgetsTheLost},
     'ttids are used again': {'master': MasterWithOldTtids},
     'a table on its way is ignored': {'master': with_handler(Master, finish_at_once)},
-    'filled from the highest tid': {'storage': FilledFromTheHighest},
+    'filled from the highest tid': {'storage': FilledFromTheHighest, 'master': DropsLateLocks},
     'copied past what is locked': {'storage': SourceThatDoesNotWait},
     'a table is not written under the new term': {'master': with_tables(write=start_as_it_is)},
     'a table is in force by its new voters alone': {
@@ -796,11 +804,11 @@ LIKELY = {
     'what was spilled is lost': 6, 'tids are told in any order': 4, 'an oid is given twice': 6,
     'an answer that was overtaken is current': 7,
     'who waits for what comes with others is forgotten': 4, 'a term is given twice': 6,
-    'a table on its way is ignored': 4, 'copied past what is locked': 4,
+    'a table on its way is ignored': 2, 'copied past what is locked': 4,
     'a table is not written under the new term': 14,
     'a table is in force by its new voters alone': 7, 'a table that was only sent is ignored': 23,
     'half of the voters elect': 14, 'settled before others are out of date': 6,
     'a deposed primary commits': 8, 'a late store of a gone client is taken': 18,
-    'a cache is kept as current over a reconnection': 34,
+    'a cache is kept as current over a reconnection': 64,
     'what was committed without a connection is not told': 6,
     'what is told during a reconnection is lost': 11}
