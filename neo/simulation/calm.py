@@ -37,7 +37,8 @@ class Calm:
         return self.began is not None and self.began <= began and self.world.now < self.ends
 
     def locks_were_held(self):
-        """Note that an application has paused after its vote until now.
+        """Note that an application has paused after its vote until now, or that the answer to its
+        prefetch was held up.
 
         Such a pause may last into the calm period.  Transactions that are open at its end may have
         waited for its locks, so they are timed from now on.

@@ -8,6 +8,7 @@ from typing import Any
 
 from ..cluster.nodes.master_list import addresses_in
 from ..cluster.table.stored import of_stored
+from ..master.leading.links import Probe
 from ..protocol.packets import ChangeMasters
 from ..protocol.types import Address
 from .simulation import Simulation
@@ -23,6 +24,11 @@ def is_chosen(seed: int, wanted: bool | None, is_suitable: object) -> bool:
     if wanted is not None:
         return wanted
     return bool(is_suitable) and Random('masters %s' % seed).random() < CHANCE
+
+
+def _examined(primary: Any) -> set[Address]:
+    """Return the masters that are about to be added: an answer in transit would still list one."""
+    return {peer.address for peer in primary.peers.values() if isinstance(peer.data, Probe)}
 
 
 class MasterChanges:
@@ -88,7 +94,7 @@ class MasterChanges:
         for name in world.permanent():
             machine, node = world.machines[name], world.node(name)
             if name[0] == 'M':
-                if is_settled and machine.address not in listed:
+                if is_settled and machine.address not in listed | _examined(primary):
                     machine.permanent, machine.detained = False, True
                     world.kill(name, 'it is switched off')
             elif node is not None and listed.isdisjoint(

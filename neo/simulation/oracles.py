@@ -97,7 +97,8 @@ def snapshot(history, past):
                 yield '%s has read object %d before %d as of %d: now it is not there' % (
                     client, oid, before, tid)
         elif tid is None:
-            if (oid, now[0]) in past.packed:
+            # A disk that has lost a record without a trace cannot know that it should have it.
+            if (oid, now[0]) in past.packed or (oid, now[0]) in history.lost:
                 continue
             yield '%s has read no object %d before %d: now there is that of %d' % (
                 client, oid, before, now[0])

@@ -17,6 +17,7 @@ from ..protocol.limits import READ_PATIENCE
 from ..protocol.packets import ReadSnapshot
 from ..protocol.types import CHUNKS, MAX_TID
 from .access import SimulatedRunner
+from .calm import Calm
 from .readers import ReaderProcess, Readers
 from .turns import CutOff, wait
 
@@ -38,6 +39,7 @@ class ReadConnections:
         self._rnd = application.rnd
         self._connections: dict[Peer, tuple[ReaderProcess, int | None]] = {}
         self._stragglers = 0
+        self.calm: Calm | None = None       # of a run that judges the speed of transactions
 
     def now(self) -> float:
         return self._application.process.now()
@@ -105,11 +107,13 @@ class ReadConnections:
 
         def send() -> None:
             delay = self._delay(peer)
-            if self._rnd.random() < LATE:
-                delay += READ_PATIENCE * self._rnd.random()
-            after(delay, process.call, partial(receive, self.tell(peer, packet)))
+            lateness = self._lateness()
+            answer = self.tell(peer, packet)
+            after(delay + lateness, process.call, partial(receive, answer, lateness))
 
-        def receive(answer: Answer) -> None:
+        def receive(answer: Answer, lateness: float) -> None:
+            if lateness and self.calm is not None:
+                self.calm.locks_were_held()
             if not process.dead:
                 process.node.now = process.now()
                 then(answer)
@@ -121,6 +125,15 @@ class ReadConnections:
 
     def check(self, peer: Peer) -> None:
         """Every request ends within READ_PATIENCE here."""
+
+    def _lateness(self) -> float:
+        """Return for how long the answer to a prefetch is held up.  That is a fault: a load of the
+        object waits for it, and others wait for the lease of a retry that loads it."""
+        if self._rnd.random() >= LATE:
+            return 0.0
+        seconds = READ_PATIENCE * self._rnd.random()
+        is_calm = self.calm is not None and self.calm.covers(self._world.now)
+        return 0.0 if is_calm else seconds
 
     def _delay(self, peer: Peer) -> float:
         network = self._world.network

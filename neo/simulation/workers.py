@@ -43,6 +43,7 @@ class Workers:
         self.waiting_for_setup.append(workload)
 
     def give(self, application):
+        application.readers.calm = self.calm
         application.spawn(self._setup(application))
         for _ in range(self.threads):
             application.spawn(self._worker(application, Random(self.rnd.random()), self.workloads))

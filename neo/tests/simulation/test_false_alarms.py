@@ -5,13 +5,14 @@ from pathlib import Path
 
 import pytest
 
-from neo.client.exception import PrimaryLost
+from neo.client.exception import NoObject, PrimaryLost
 from neo.cluster.nodes.node import handles
 from neo.master.node import Master
 from neo.master.serving.history.pruning import Pruning
 from neo.protocol.limits import AMOUNTS
 from neo.protocol.packets import Finish
 from neo.protocol.types import NodeKind
+from neo.simulation.application import load
 from neo.simulation.calm import ENOUGH, Calm
 from neo.simulation.history import Attempt
 from neo.simulation.run import END, HEAL, SETTLE, Failed, Run
@@ -115,6 +116,53 @@ def test_waiting_beyond_a_pause_is_found():
 @pytest.mark.long
 def test_a_seed_in_which_a_pause_blocks_three_transactions():
     assert not Run(52170)().violations
+
+
+# -- the answer to a prefetch is held up, which is a fault ---------------------------------------
+@pytest.mark.parametrize('is_calm', [True, False])
+def test_prefetches_are_held_up_only_before_the_calm_period(is_calm):
+    sim = Simulation().use_readers(['S1']).start()
+    sim.wait(sim.commit('C1', o0=0))
+    application = sim.applications['C1']
+    client = application.client
+    calm = application.readers.calm = Calm(sim.world)
+    if is_calm:
+        calm.begin()
+    times = []
+
+    def prefetch_and_load():
+        for _ in range(100):
+            began = sim.world.now
+            client.cache.clear()
+            client.prefetch([0], client.last_tid + 1)
+            yield from load(application, 0, client.last_tid + 1)
+            times.append(sim.world.now - began)
+    sim.wait(sim.do('C1', prefetch_and_load()), seconds=60)
+    assert sim.world.counts['prefetches from readers']
+    assert (max(times) < .5) == is_calm
+
+
+# -- a client reads a record that a disk has lost without a trace --------------------------------
+@pytest.mark.essential
+@pytest.mark.parametrize('is_fault', [True, False])
+def test_only_a_record_that_a_fault_has_removed_may_be_missed(is_fault):
+    sim = Simulation().start()
+    commit = sim.commit('C1', o0=0, o1=0)
+    sim.wait(commit)
+    sim.run_for(1)
+    application, disk = sim.applications['C1'], sim.world.machines['S1'].disk
+    sim.history.lost.add((1 if is_fault else 0, commit.tid))
+    record = disk.lose_record(commit.tid, 1)
+    application.client.cache.clear()
+
+    def miss():
+        with pytest.raises(NoObject):
+            yield from load(application, 1, commit.tid + 1)
+    sim.wait(sim.do('C1', miss()))
+    disk.put_record(record)
+    complaints = sim.judge()
+    assert len(complaints) == (not is_fault)
+    assert all('has read no object 1' in complaint for complaint in complaints)
 
 
 # -- an import meets a handover ------------------------------------------------------------------

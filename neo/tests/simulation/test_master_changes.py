@@ -1,13 +1,15 @@
 """Masters are added, moved and dropped while a simulated cluster serves."""
+from random import Random
 from typing import Any
 
 import pytest
 
 from neo.cluster.monitoring import health, summary
 from neo.ctl.node import Ctl
-from neo.protocol.packets import (ChangeMasters, DescribeCluster, ForceStart, SetClusterState,
-                                  TableInForce, WriteTable)
+from neo.protocol.packets import (ChangeMasters, DescribeCluster, DescribeMaster, ForceStart,
+                                  SetClusterState, TableInForce, WriteTable)
 from neo.protocol.types import Address, ClusterState
+from neo.simulation.master_changes import MasterChanges
 from neo.simulation.run import Run
 from neo.simulation.simulation import Simulation
 
@@ -410,6 +412,21 @@ def test_a_storage_that_was_down_during_a_reset_joins_later(masters: int) -> Non
     sim.run_for(5)
     assert len(sim.world.node('S3').masters.joined()) == masters
     assert 'S3' in sim.primary().tables.in_force.readers()
+
+
+def test_a_run_switches_off_no_master_that_is_being_added() -> None:
+    sim = cluster(masters=3)
+    name = spare(sim)
+    changes = MasterChanges(sim, Random(1))
+
+    def end_after_its_answer(process: Any, packet: Any) -> None:
+        if process.name == name and type(packet) is DescribeMaster.Answer:
+            sim.world.on_send = None
+            sim.world.scheduler.after(0, changes.end)
+    sim.world.on_send = end_after_its_answer
+    assert 'is added' in ask(sim, ChangeMasters(at(name), None, False)).result.message
+    sim.run_for(2)
+    assert [it for it in sim.master_names if it in sim.world.permanent()] == [*ALL[:3], name]
 
 
 @pytest.mark.parametrize('seed, faults', [(1, False), (3, True)])
