@@ -2,7 +2,7 @@
 
 No checksum covers an oid.  But each record points to the previous record of its object, which
 ZODB's iterators ignore.  So a wrong oid breaks a chain, unless a pack has copied its record, or
-that is the object's only one and names an unused oid.
+that is the object's only one and names an oid that was unused before its transaction.
 """
 import os
 from collections import defaultdict
@@ -45,11 +45,15 @@ class RevisionChains:
         # If a transaction stores an object twice, both records point to the one before.
         is_repeated: bool = latest > transaction._tpos
         if not previous:
-            return is_repeated or transaction.status == 'p'
+            return transaction.status == 'p' or is_repeated and not self._previous_of(latest)
         named = self._oid_at(previous) if previous < place else None
         if named is None:               # only the pointer is wrong, and no copy uses it
             return True
         return named == prefix + suffix and is_repeated
+
+    def _previous_of(self, place: int) -> int:
+        _, _, previous = _LINK.unpack(os.pread(self._file.fileno(), _LINK.size, place))
+        return int(previous)
 
     def _oid_at(self, place: int) -> bytes | None:
         """Return None if no record begins there."""

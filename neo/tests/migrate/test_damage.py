@@ -152,6 +152,31 @@ def test_a_wrong_oid_that_is_newer_than_the_saved_index(site: Site, form: str, w
     assert state_of(site.copy) == state
 
 
+@pytest.mark.parametrize('history', [False, True])
+def test_a_new_object_with_the_oid_of_one_that_its_transaction_has_changed(site: Site,
+                                                                           history: bool) -> None:
+    with closing(ZODB.DB(str(site.path))) as db:
+        with db.transaction() as connection:
+            connection.root()['a']['part'] = PersistentMapping(text='part')
+        page, part = next(db.storage.iterator(db.lastTransaction()))
+        site.flip(part.pos + 7, u64(part.oid) ^ u64(page.oid))
+        with pytest.raises(MigrationError, match='previous revision of its object'):
+            copy_to_file(site.path, site.copy, history=history)
+
+
+def test_a_new_object_may_be_stored_twice(site: Site) -> None:
+    with closing(FileStorage(str(site.path))) as storage:
+        data, _ = storage.load(p64(1))
+        oid = storage.new_oid()
+        storage.tpc_begin(commit := TransactionMetaData())
+        for state in data, data + b' ':
+            storage.restore(oid, storage._tid, state, '', None, commit)
+        storage.tpc_vote(commit)
+        storage.tpc_finish(commit)
+        check_unindexed(str(site.path))
+        DataFile(str(site.path)).check_intact()
+
+
 def test_the_saved_index_vouches_for_the_records_that_it_covers(site: Site) -> None:
     with closing(ZODB.DB(str(site.path))) as db:
         with db.transaction() as connection:
