@@ -125,7 +125,8 @@ class ItemCopy:
 
     def _was_in(self, folder: Any, oid: bytes) -> bool:
         """An item of Zope cannot be in two folders, so one that was moved out is copied."""
-        with suppress(POSKeyError, BrokenData, AttributeError, TypeError):
+        # For a name that it lacks, a BTreeFolder2 raises KeyError, and others AttributeError.
+        with suppress(KeyError, BrokenData, AttributeError, TypeError):
             return bool(folder._getOb(self._past.get(oid).getId())._p_oid == oid)
         return False
 

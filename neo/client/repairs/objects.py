@@ -44,6 +44,9 @@ def recover_item(container: Any, name: Any, past: Past) -> Any:
                               % (name, item._p_jar.db().database_name))
         copy = ItemCopy(item, live, _places(old_container, container))
         copy.survey(is_zope)
+        if item._p_oid in copy.missing:
+            raise RepairError('the past lacks the object of %r too. Nothing was recovered'
+                              % (name,))
         if connection._needs_to_join:   # it has no changes
             # The survey may have taken minutes, and all commits since then could conflict.
             connection.newTransaction(None)

@@ -6,6 +6,7 @@ import transaction
 import ZODB
 from OFS.Application import Application
 from OFS.Folder import Folder
+from Products.BTreeFolder2.BTreeFolder2 import BTreeFolder2
 from ZODB.utils import u64
 
 from ...client.repairs import recover_item
@@ -31,12 +32,13 @@ def test_a_folder_comes_back() -> None:
         db.close()
 
 
-def test_a_folder_refers_to_the_live_site_but_has_its_own_items() -> None:
+@pytest.mark.parametrize('kind', [Folder, BTreeFolder2])
+def test_a_folder_refers_to_the_live_site_but_has_its_own_items(kind: type) -> None:
     with Cluster() as cluster:
         db = ZODB.DB(cluster.client())
         app = db.open().root()['Application'] = Application()
         for name in 'news', 'archive':
-            app._setObject(name, Folder(name))
+            app._setObject(name, kind(name))
         app['news']._setObject('moved', Folder('moved'))
         app['news']['moved']._setObject('page', Folder('page'))
         app['news'].related = [app, app['archive'].aq_base]
@@ -60,7 +62,7 @@ def test_only_a_reference_to_another_item_needs_a_search_of_the_site(target: str
             app._setObject(name, Folder(name))
         app['news']._setObject('page', Folder('page'))
 
-        def find_target():
+        def find_target() -> object:
             if target == 'its own page':
                 return app['news']['page'].aq_base
             return app['archive'].aq_base if target == 'a sibling' else app

@@ -51,6 +51,17 @@ def test_an_item_with_a_missing_part_returns_and_says_so(database: Database) -> 
     assert database.tree()['news'].title == 'news'
 
 
+def test_an_item_that_the_past_lacks_too_is_refused(database: Database) -> None:
+    tree = database.add(OOBTree({'news': Page()}))
+    database.lose(tree['news'])
+    past = database.now()
+    del tree['news']
+    database.commit()
+    with pytest.raises(RepairError, match='Nothing was recovered'):
+        recover_item(tree, 'news', past)
+    assert 'news' not in database.tree()
+
+
 def wiki_in(database: Database) -> Any:
     """Each page has a body of its own, and they share their author."""
     wiki = database.add(OOBTree())
