@@ -99,6 +99,7 @@ def test_a_bypass_begins_during_maintenance_that_leaves_a_readable_copy() -> Non
     site = Machines('db1', 'db2', 'db3')
     site.order(SetMaintenance('db2', 60))
     site.bypass_s1()
+    assert 'S1 is still bypassed, so' in site.order(SetMaintenance('db2', 60)).message
 
 
 def test_no_bypass_begins_until_a_copy_that_was_stopped_for_maintenance_has_caught_up() -> None:
