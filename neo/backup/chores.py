@@ -213,6 +213,7 @@ class Chores:
         replaces.  This never waits for a better time, not even after a failure."""
         retry_at = self._retry_at
         self._retry_at = 0.0
+        self._held_until = 0.0
         try:
             yield from self._remove(math.inf)
             room = share * free_space(self._directory)
@@ -264,8 +265,7 @@ class Chores:
                 state.time, self._notify):
             return
         try:
-            yield from chore(self._directory, state, self._keep, self._inform,
-                             may_lack_blobs=self._copying.may_lack_blobs)
+            yield from chore(self._directory, state, self._keep, self._inform)
         except LeftOutBlobs as error:
             # The search reads the whole backup, so --follow must not repeat it every minute.
             self._held_until = time.monotonic() + AFTER_FAILURE

@@ -166,7 +166,7 @@ def parser() -> Parser:
     choose_one('--include-blobs', action='store_true', help='end --reference-blobs: download new'
                ' blobs, and with --full all of them')
     add('--lost-blobs', action='store_true', help='back up or restore all the rest if blobs,'
-        ' records or transactions are missing or corrupt, and list them; with --keep, also let'
+        ' records or transactions are missing or corrupt, and list them; with --expire, let'
         ' the only backup expire that has the blobs which a restore has left out (default: fail)')
     add('--lost-store', metavar='URL', type=typed(parse_url), action='append', help='with'
         ' --lost-blobs: restore without this `s3://BUCKET/PREFIX` if it refuses access, as a closed'

@@ -75,6 +75,6 @@ def _advice(number: int, oid: int, tid: int, branch: Branch) -> str:
     point = min([max(first, tid) for first, last in branch.spans() if last >= tid], default=tid)
     return ('branch %d does not expire: a restore has left %s without a file, and later backups'
             ' lack the files too. To get one back, repair the backup, and use --restore --object'
-            ' %#x --at %#018x --branch %d. To let the branch expire instead, run the backup or'
-            ' --expire once with --keep PERIOD --lost-blobs'
+            ' %#x --at %#018x --branch %d. To let the branch expire instead, run'
+            ' `neobackup --expire BACKUP --keep PERIOD --lost-blobs`'
             % (branch.number, count(number, 'blob'), oid, point, branch.number))

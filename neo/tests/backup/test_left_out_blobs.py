@@ -17,6 +17,7 @@ from neo.backup.store.errors import LeftOutBlobs
 from neo.backup.store.file_format import Hole, Name
 from neo.cluster.ids import tid_at
 
+from ..advice import advised
 from ..daemons import Cluster
 from .handmade import add, begun, on_disk, path_of, summary
 from .installation import damage
@@ -166,14 +167,14 @@ def aged_by_two_hours(site: Site) -> None:
 
 
 @pytest.mark.parametrize('way', [
-    'repair', *[pytest.param(way, marks=pytest.mark.release) for way in ('backup', 'expiry')]])
+    'repair', pytest.param('expiry', marks=pytest.mark.release)])
 def test_the_ways_that_the_warning_names(cluster: Cluster, tmp_path: Path, way: str) -> None:
     site = Site(cluster, tmp_path)
     file, intact = lose_blob(site)
     aged_by_two_hours(site)
     site.commit({0: b'later'})
     keep = '--keep', '1h', '--trust-clock', '-y'
-    said = site.back_up(*keep)
+    said = site.back_up(*keep, '--lost-blobs')      # that accepts other losses, not this one
     assert WARNING in said
     assert WARNING in succeeds('--expire', site.folder, *keep)
     assert file.exists() and list(site.folder.glob('0001-*'))
@@ -183,10 +184,10 @@ def test_the_ways_that_the_warning_names(cluster: Cluster, tmp_path: Path, way: 
         succeeds(site.folder, *options, *address(cluster), '-y')
         site.back_up(*keep)
         assert site.restored()[1][2] == b'lost' * 1000
-    elif way == 'backup':
-        site.back_up(*keep, '--lost-blobs')
     else:
-        succeeds('--expire', site.folder, *keep, '--lost-blobs')
+        words = advised(said, 'run `neobackup --expire BACKUP --keep PERIOD --lost-blobs`',
+                        BACKUP=site.folder, PERIOD='1h')
+        succeeds(*words, *address(cluster), '--trust-clock', '-y')
     assert not list(site.folder.glob('0001-*'))
 
 
@@ -207,3 +208,18 @@ def test_a_continuous_backup_warns_and_goes_on(cluster: Cluster, tmp_path: Path)
         backup.run()
     assert not has_warned()             # the search is not repeated at once
     assert list(site.folder.glob('0001-*'))
+
+
+@pytest.mark.release
+def test_a_full_disk_does_not_wait_for_the_next_search(cluster: Cluster, tmp_path: Path) -> None:
+    site = Site(cluster, tmp_path)
+    lose_blob(site)
+    aged_by_two_hours(site)
+    site.commit({0: b'later'})
+    with site._backup(lambda: False, keep=3600, trusts_clock=True) as backup:
+        backup.run()
+        assert any(WARNING in text for text in site.said)
+        site.commit({}, {1: b'uploaded again'})
+        backup.run()
+        backup.make_room()
+    assert not list(site.folder.glob('0001-*'))
