@@ -41,7 +41,7 @@ class ApplicationCertificates:
                 self._poller.ask(client, DescribeCertificate(), self._record)
 
     def _update(self, client: Peer) -> None:
-        text = application_warning(client.certificate, client.data.name, self._node.now)
+        text = application_warning(client.certificate, client.data.name, self._node.system_time())
         if text and not client.knows(DescribeCertificate):
             text += ', then make this older client reconnect with `neoctl kill %s`' % client.id
         problem = application_problem(client.certificate, text) if text else None

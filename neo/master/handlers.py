@@ -57,7 +57,7 @@ def report_backup(master: MasterWithServing, peer: Peer, packet: ReportBackup,
     if is_extra or is_partial(master.serving.completeness.reason):
         master.answer(peer, request_id, ReportBackup.Answer())      # it must not end a warning
         return
-    backup = Backup(packet.tid, max(0.0, float(master.now - packet.age)))
+    backup = Backup(packet.tid, max(0.0, float(master.backups.now() - packet.age)))
     master.backups.report(peer, request_id, backup)
     master.serving.holds.backed_up(peer, backup)
 

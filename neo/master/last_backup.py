@@ -1,5 +1,6 @@
 """The last backup and the last check: backup tools report them, and storages keep them for later
 primaries (docs/design/backups.md)."""
+from collections.abc import Callable
 from typing import Any
 
 from ..cluster.formatting import printable
@@ -24,11 +25,13 @@ FAILURE_LIFETIME = 30 * 86400   # seconds; several weekly checks, so only a reti
 
 
 class Backups:
+    """`now()` returns the time by which backups are dated."""
 
     def __init__(self, node: Node, members: Members, tables: Tables, notes: Notes,
-                 imports: Imports) -> None:
+                 imports: Imports, now: Callable[[], float]) -> None:
         self._node, self._members, self._tables = node, members, tables
         self._notes, self._imports = notes, imports
+        self.now = now
         self._timeline = TimelineNote(BACKUP_TIMELINE, notes, tables)
         self.last: Backup | None = None
         self._writing = False           # storages have not answered yet
@@ -42,7 +45,7 @@ class Backups:
             return BackupAge(None, 0, 0, 'the cluster was rolled back after the last backup')
         if self.last.tid < min(self._imports.last.remaining(), last_tid):
             return BackupAge(None, 0, 0, 'data was imported after the last backup')
-        return BackupAge(self.last, max(0, int(self._node.now - self.last.time)), 0)
+        return BackupAge(self.last, max(0, int(self.now() - self.last.time)), 0)
 
     def _was_cut(self, tid: int, last_tid: int) -> bool:
         """Return whether the backup's last transaction was removed.  Its tid may be used again."""
@@ -57,7 +60,7 @@ class Backups:
         if self._tables.in_force.follows:
             self._imports.end_migration()       # the upstream cluster completes the data
             backup = self.last
-            covered = self._node.now if backup is None else backup.time
+            covered = self.now() if backup is None else backup.time
             tolerance = 0 if backup and not backup.tid else FOLLOWER_LAG
             if time_of(first) >= covered - tolerance:
                 return
@@ -106,8 +109,10 @@ class Backups:
 
     def learn(self, backup: Backup) -> None:
         """Record a backup, unless it is dated in the future: it would hide all later ones."""
-        if backup.time <= self._node.now + CLOCK_TOLERANCE and (
-                self.last is None or backup.time >= self.last.time):
+        latest = self.now() + CLOCK_TOLERANCE
+        # The last one is in the future if a step that was followed has been taken back.
+        if backup.time <= latest and (
+                self.last is None or not backup.time < self.last.time <= latest):
             self.last = backup
 
     def send_to(self, storage: Peer) -> None:

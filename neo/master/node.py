@@ -159,7 +159,8 @@ class Master(MasterWithServing):
         self.candidate = Candidate(self, state, members, tables, self.voter)
         self.notes = Notes(self, members, self.candidate)
         self.imports = Imports(self.notes, tables)
-        self.backups = Backups(self, members, tables, self.notes, self.imports)
+        self.backups = Backups(self, members, tables, self.notes, self.imports,
+                               self._time_of_backups)
         start_requests = self.start_requests = StartRequests(self, status)
         self.creation = Creation(
             self, status, self.cluster, members, start_requests, Placement(partitions, run),
@@ -263,6 +264,12 @@ class Master(MasterWithServing):
             self.report_clock([])       # it gives no tids
         else:
             self.serving.clock_watch.look()
+
+    def _time_of_backups(self):
+        """It follows a step only with the tids, because the storages may outvote this clock."""
+        if self.serving is None:
+            return self.followed_time()
+        return max(self.now, self.serving.clock.time())
 
     def report_clock(self, found):
         """Make these its only problems with the clock."""

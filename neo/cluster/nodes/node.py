@@ -224,6 +224,10 @@ class Node:
     def look_at_clock(self):
         self.system_clock.observe(self.now, self.meter.clock_step())
 
+    def system_time(self):
+        """Return `now`, plus all steps of the system's clock up to the last look."""
+        return self.now + self.system_clock.step
+
     def followed_time(self):
         """Return `now`, plus the steps of the system's clock that have lasted."""
         return self.now + self.system_clock.followed

@@ -109,7 +109,8 @@ class Serving:
         lagging = LaggingCopies(node, members, tables, self.holds, positions,
                                 self.bypass_times.set_aside, limits)
         self.limited_holds = LimitedHolds(node, tables, self.clock, self.holds, lagging,
-                                          self.registry, master.notes, limits, last_told)
+                                          self.registry, master.notes, limits, last_told,
+                                          self.clock_watch.gaps)
 
         # Copies.
         self.planned_stops = PlannedStops(node, members, tables, announcements, self.bypass_times)

@@ -19,7 +19,6 @@ from ...protocol.types import Certificate
 from ...protocol.versions import HELLO, MAGIC
 from ...saved_files import normalized_path
 from ..network.connection import Connection
-from ..system import clock
 from . import validity
 
 RECORD = 16 * 1024              # maximum size of a TLS record
@@ -155,7 +154,7 @@ class Certificates:
         # The side that refuses knows the reason, and the other one only gets an alert.
         fault = server.fault or client.fault or why_not_be(client.role, kind)
         ca, cert, _ = self._files
-        found = validity.warnings(ca, cert, clock.now())
+        found = validity.warnings(ca, cert, time.time())
         if fault is not None:
             found.insert(0, 'other nodes will reject %s: %s' % (
                 cert, fault.removeprefix(REFUSED).rstrip('.')))

@@ -1,5 +1,6 @@
 """Runs a standby's replication inside an admin node (docs/second-site.md)."""
 import os
+import time
 from argparse import Namespace
 from collections.abc import Callable
 from threading import Thread
@@ -7,7 +8,6 @@ from threading import Thread
 from ...configuration.options import UsageError
 from ...runtime.security import validity
 from ...runtime.security.protection import ProtectionError, protection
-from ...runtime.system import clock
 
 FILES = 'ca', 'cert', 'key', 'secret_file'
 
@@ -30,7 +30,7 @@ def warnings(options: Namespace) -> list[str]:
     if getattr(options, 'upstream_ca', None) is None:
         return []
     return ['upstream: ' + text for text in validity.warnings(
-        options.upstream_ca, options.upstream_cert, clock.now())]
+        options.upstream_ca, options.upstream_cert, time.time())]
 
 
 def _files(options: Namespace, prefix: str = '') -> dict[str, str]:

@@ -5,10 +5,12 @@ import pytest
 
 from neo.cluster.ids import tid_at, time_of
 from neo.cluster.monitoring.problems import CLOCK
+from neo.cluster.nodes import roles
 from neo.cluster.nodes.system_clock import LASTING
 from neo.master.serving.commit.clock_watch import FOLLOWS, STAYS
 from neo.protocol import packets
-from neo.protocol.types import ClockGap
+from neo.protocol.limits import EXPIRY_NOTICE
+from neo.protocol.types import Certificate, ClockGap
 
 from .conversation import Party
 from .timed import DAY, Timed
@@ -26,6 +28,7 @@ class Site(Timed):
         super().__init__()
         self.master = self.talk.node
         self.master.meter = self
+        self.answers[packets.KeepBackup] = packets.KeepBackup.Answer()
         self.wait(2)
 
     def clock_step(self) -> float:
@@ -159,3 +162,79 @@ def test_a_gap_covers_the_tids_that_wait_for_the_clock() -> None:
     site.wait(3)
     gap, = site.gaps()
     assert last + 10 ** 6 < gap.last < tid_at(time_of(last) + 2)
+
+
+def test_the_time_of_a_backup_follows_too() -> None:
+    site = Site()
+    site.ask(site.client, packets.ReportBackup(site.last, 0))
+    site.set_clock(HOUR, LASTING + 5)
+    assert site.master.backups.age().seconds > HOUR
+    site.ask(site.client, packets.ReportBackup(site.last, 0))
+    backup = site.master.backups.age()
+    assert (backup.last.time, backup.seconds) == (pytest.approx(site.talk.now + HOUR), 0)
+
+    # The step was wrong after all.  That backup must not hide the later ones.
+    site.set_clock(0, LASTING + 5)
+    site.next_term()
+    site.ask(site.client, packets.ReportBackup(site.last, 0))
+    assert site.master.backups.last.time == site.talk.now
+
+
+def test_the_time_of_a_backup_ignores_a_step_that_is_outvoted() -> None:
+    site = Site()
+    site.apart = True
+    site.set_clock(HOUR, LASTING + 5)
+    site.ask(site.client, packets.ReportBackup(site.last, 0))
+    assert site.master.backups.last.time == site.talk.now
+
+
+def test_a_restart_does_not_age_the_history_of_a_gap() -> None:
+    site = Site()
+    site.order(packets.SetPolicy('keep-history', DAY))
+    site.set_clock(30 * DAY)
+    site.write(oids=(0,))
+    last = site.write(oids=(0,))
+    site.step_of_clock = 0              # the restart that the warning advises
+    site.talk.now += 30 * DAY
+    site.next_term()
+    site.wait(60)
+    assert site.table.packed < last
+    site.jump(DAY + HOUR)
+    site.wait(60)
+    assert site.table.packed == last
+
+
+@pytest.mark.parametrize('step', [HOUR, -HOUR])
+def test_a_gap_that_has_not_aged_any_history_holds_none(step: int) -> None:
+    site = Site()
+    site.set_clock(step, LASTING + 5)
+    if step > 0:
+        site.ask(site.client, packets.OrderPack(site.write(oids=(0,)), 0))
+    site.jump(HOUR)
+    assert not site.serving.limited_holds.without_snapshots(DAY)
+
+
+def test_a_wrong_jump_holds_no_history() -> None:
+    site = Site()
+    site.set_clock(400 * DAY)
+    site.set_clock(200 * DAY)
+    site.set_clock(0)
+    assert not site.serving.limited_holds.without_snapshots(DAY)
+
+
+def test_a_primary_that_has_followed_is_not_behind_the_storages() -> None:
+    """Only its machine was paused, or the storages have restarted since the step."""
+    site = Site()
+    site.set_clock(HOUR)
+    site.next_term(clock=HOUR)
+    assert 'clock is behind' in site.serving.limited_holds.problem(DAY)
+    site.wait(LASTING + 5)
+    assert (site.lead(), site.serving.limited_holds.problem(DAY)) == (HOUR, '')
+
+
+def test_a_certificate_is_due_by_the_clock_that_will_refuse_it() -> None:
+    site = Site()
+    site.set_clock(DAY)
+    end = int(site.talk.now + EXPIRY_NOTICE + HOUR)
+    client = site.talk.client(role=roles.CLIENT, certificate=Certificate('zope', 0, end))
+    assert site.master.members.clients[client.id].data.expiry

@@ -1,5 +1,6 @@
 """Certificates as other CAs issue them: intermediate CAs, several OUs, short lifetimes, and
 revocation lists that expire."""
+import time
 from datetime import datetime, timedelta, timezone
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -181,3 +182,12 @@ def test_the_ca_of_neoctl_causes_one_warning(tmp_path: Path) -> None:
     certificates.issue(tmp_path, 'db1', 'node', [], 365, False, NOW)
     found = warning(Certificates(*[str(tmp_path / it) for it in ('ca.crt', 'db1.crt', 'db1.key')]))
     assert 'the CA certificate' in found and '; ' not in found
+
+
+def test_the_warning_follows_a_step_of_the_clock(files: Any,
+                                                 monkeypatch: pytest.MonkeyPatch) -> None:
+    secured = files([ROOT], node(ROOT, (-300, 100)))
+    assert not warning(secured)
+    later = time.time() + 99 * 86400
+    monkeypatch.setattr(time, 'time', lambda: later)
+    assert 'renew it' in warning(secured)

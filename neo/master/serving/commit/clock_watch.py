@@ -50,7 +50,7 @@ class ClockWatch:
         """Call this after each look at the system's clock."""
         end = self._present()
         has_followed = self._clock.follow()
-        system = self._node.now + self._node.system_clock.step
+        system = self._node.system_time()
         behind = round(system - self._clock.time())
         if abs(behind) <= CLOCK_GAP:
             behind = 0

@@ -227,7 +227,7 @@ class Clock:
         self._ahead = max(offsets)              # the largest offset
         votes = sorted([0.0, *offsets])
         self._behind = min(0.0, votes[(len(votes) - 1) // 2])
-        self.is_behind = votes[len(votes) // 2] > CLOCK_TOLERANCE       # … half of the nodes
+        self._lag = votes[len(votes) // 2]      # of `node.now`, behind half of the nodes
         self._offset = clock_correction(node, self._followed.values())      # added to `node.now`
         if self._offset < node.system_clock.followed:
             node.log('the clock of this master is %.0f s ahead of those of all storages: it is not'
@@ -240,6 +240,11 @@ class Clock:
         if ahead > CLOCK_TOLERANCE:
             node.log('the last transaction is %.0f s ahead of the clock: new tids continue from'
                      ' there', ahead, level=logging.WARNING)
+
+    @property
+    def is_behind(self) -> bool:
+        """Whether half of the nodes are ahead of this master, with the steps that it follows."""
+        return self._lag - self._node.system_clock.followed > CLOCK_TOLERANCE
 
     def time(self) -> float:
         return self._node.now + self._offset
