@@ -46,11 +46,14 @@ class Truncate(ClusterCommand):
             self.tid = tid_to_keep(' '.join(self.words))
         except ArgumentTypeError as error:
             raise Misused('truncate: %s' % error) from None
-        if not is_id(self.words[0]):
-            check_clock(self.cluster, self.cluster.describe(), self.tid)
+        self._check_clock()
         if self.yes or self.dry_run:    # otherwise the guard shows it
             if endangered := bypassed_copy(self.cluster.describe()):
                 print('neoctl: ' + endangered, file=sys.stderr)
+
+    def _check_clock(self) -> None:
+        if not is_id(self.words[0]):
+            check_clock(self.cluster, self.cluster.describe(), self.tid)
 
     def risks(self) -> Iterator[Risk]:
         yield self._risk()
@@ -70,6 +73,7 @@ class Truncate(ClusterCommand):
         return Result({**removal.data(), 'warning': warning}, lines, indent=None)
 
     def run(self) -> Output:
+        self._check_clock()             # a cluster that was still starting has named no gaps
         is_waiting = False
         while True:
             try:

@@ -12,6 +12,7 @@ from neo.cluster.monitoring.summary import Nothing
 from neo.commands import truncate
 from neo.commands.base.connection import Connection, master_addresses
 from neo.commands.truncate import Removal, as_options, loss_of
+from neo.protocol.packets import DescribeCluster
 from neo.protocol.types import Backup, BackupAge, ClockGap, ClusterState, JobProblem
 
 from ..ctl.prepared import command_of, connection
@@ -192,3 +193,18 @@ def test_a_clock_gap_concerns_times_and_no_tids(description: Any) -> None:
     prepare(hex(SECOND))
     with pytest.raises(Nothing, match='NEO cannot know the state'):
         prepare('1000000001.0')
+
+
+def test_a_gap_counts_if_the_cluster_has_started_during_the_question(description: Any) -> None:
+    """The warning advises a restart, and only a serving primary names the gaps."""
+    answers = [changed(description, state=ClusterState.RECOVERING)]
+    command = command_of('truncate', '1000000001.0')
+
+    def answer(request: Any) -> Any:
+        assert type(request) is DescribeCluster, 'it has truncated'
+        return answers[-1]
+    command.cluster = connection(answer, DEADLINE)
+    command.prepare()
+    answers.append(changed(description, clock_gaps=(ClockGap(FIRST, LAST, 600, 0, False),)))
+    with pytest.raises(Nothing, match='NEO cannot know the state'):
+        command.run()
