@@ -264,3 +264,30 @@ def test_references_into_a_second_database() -> None:
         assert news.author is author and news.weak() is author
         with pytest.raises(RepairError, match="database 'users': assign it"):
             recover_item(root, 'author', past)
+
+
+def test_an_item_that_another_connection_has_added_meanwhile_stays(database: Database) -> None:
+    wiki = wiki_in(database)
+    past = database.now()
+    del wiki['news']
+    database.commit()
+    with database.db.transaction() as connection:
+        connection.root.tree['news'] = Page(text='new')
+    with pytest.raises(RepairError, match='exists: rename or delete it first'):
+        recover_item(wiki, 'news', past)
+    assert database.tree()['news'].text == 'new'
+
+
+def test_a_reference_to_a_replaced_parent_leads_to_its_successor(database: Database) -> None:
+    site = database.add(OOBTree({'section': Tree()}))
+    section = site['section']
+    section.__name__ = 'section'
+    folder = section['folder'] = Tree({'news': Page(section=section)})
+    folder.__parent__ = section
+    database.commit()
+    past = database.now()
+    folder.__parent__ = site['section'] = Tree(folder=folder)
+    site['section'].__name__ = 'section'
+    del folder['news']
+    database.commit()
+    assert recover_item(folder, 'news', past).section is site['section']

@@ -394,3 +394,14 @@ def test_a_result_is_logged_even_if_its_prefix_is_forgotten(site: Site) -> None:
     site.commit_round(forgets=True)
     site.end_round(deleted=2)
     assert site.logged('were deleted from a previous bucket')
+
+
+def test_a_copy_that_is_left_alone_for_the_second_time_stops_the_round_too(site: Site) -> None:
+    leave_one_copy(site)
+    site.answer_all()
+    assert not site.table.has_lone_copy()       # the others have caught up
+    site.start_worker()
+    for index in 1, 2:
+        site.delay(packets.Fill, site.storages[index])
+    leave_one_copy(site)
+    assert site.refuses_to_commit(site.job.key)

@@ -4,12 +4,12 @@ from typing import Any
 import pytest
 
 from neo.protocol.limits import ABSENT_GRACE
-from neo.protocol.packets import (ClusterStateChanged, Error, Fill, Settle, Unlock, WhatBecameOf,
-                                  WriteTable)
+from neo.protocol.packets import (ClusterStateChanged, Error, Fill, Lock, Settle, Unlock,
+                                  WhatBecameOf, WriteTable)
 from neo.protocol.types import (NO_PACK, Cell, CellState, ClusterState, ErrorCode, Table,
                                 Unfinished)
 
-from .conversation import Conversation, table, write_all
+from .conversation import Conversation, begin, finish, grant_again, table, write_all
 
 LAST_TOLD = 900
 FIRST, SECOND = Unfinished(51, 700, 700, (0,)), Unfinished(50, 790, 800, (0, 1))
@@ -105,3 +105,37 @@ def test_a_storage_may_leave_before_the_answer() -> None:
     site.late.leave()
     site.answer(700)
     assert not site.heard(Settle) and site.talk.node.phase == ClusterState.RUNNING
+
+
+def test_it_keeps_nothing_that_is_still_being_locked() -> None:
+    site = Return()
+    site.late.leave()
+    client = site.talk.client()
+    write_all(site.current)
+    ttid = begin(client)
+    finish(client, ttid, [site.current], oids=(0,))
+    tid = site.talk.node.serving.transactions.last_given
+    assert site.current.hears(Lock)
+    site._arrive((Unfinished(ttid, tid, tid, (0,)),))
+    write_all(site.current, site.late)
+    site.answer(tid)
+    assert site.kept() == ()
+
+
+@pytest.mark.parametrize('first_answer', [(), (None,)], ids=['unanswered', 'answered'])
+def test_the_next_term_asks_again(first_answer: tuple[None, ...]) -> None:
+    site = Return(FIRST)
+    site.answer(*first_answer)
+    newest = site.talk.node.tables.newest.pack()
+    site.talk.node.begin_again('a test')
+    site.talk.act()
+    site.talk.wait(ABSENT_GRACE)
+    for storage in site.current, site.late:
+        storage.has = newest, newest, *storage.has[2:]
+        grant_again(storage)
+        storage.heard[:] = [it for it in storage.heard if type(it[0]) is WriteTable]
+    write_all(site.current, site.late)
+    site.current.reply(Settle, LAST_TOLD)
+    write_all(site.current, site.late)
+    site.answer(700)
+    assert site.kept() == (FIRST,)

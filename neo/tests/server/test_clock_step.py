@@ -5,6 +5,10 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 
+import pytest
+
+from ...backup.store.directory import Directory
+from ..daemons import wait_for
 from ..forkserver import ROOT
 from .servers import Server
 from .test_restores import at
@@ -43,3 +47,23 @@ def test_a_time_after_a_step_never_gives_the_spoiled_state(
 
     server.stop()
     server.start().wait_status('OK')
+
+
+@pytest.mark.release
+def test_the_backup_records_a_step_at_once(
+        new_server: Callable[..., Server], backup: Path, tmp_path: Path) -> None:
+    """The cluster may be lost before the next regular record, which is a minute away."""
+    def has_gap() -> bool:
+        with Directory(str(backup)).reading() as folder:
+            return bool(folder.timelines.read().clock_gaps)
+
+    stepped = tmp_path / 'stepped'
+    (tmp_path / 'sitecustomize.py').write_text(CLOCK % (STEP, str(stepped)))
+    server = new_server('volume', BACKUP=backup)
+    server.wrapper = ['env', 'PYTHONPATH=%s:%s' % (tmp_path, ROOT)]
+    server.start()
+    for name in 'morning', 'noon':      # the second one is saved after the first regular record
+        server.edit(name)
+        server.wait_backup()
+    stepped.touch()
+    wait_for(has_gap, 'the record of the gap')
