@@ -35,6 +35,7 @@ class ItemCopy:
 
     def __init__(self, item: Any, live: Connection, places: dict[bytes, bytes]) -> None:
         self.missing: set[bytes] = set()        # in the past
+        self.changed: set[bytes] = set()        # live objects that the copy refers to
         self._item: bytes = item._p_oid
         self._past: Connection = item._p_jar
         self._live = live
@@ -64,7 +65,7 @@ class ItemCopy:
         other_items = set()
 
         def is_own(oid: bytes, folder: Any) -> bool:
-            if oid in self._places or (self._is_item(oid) and not self._was_in(folder, oid)):
+            if oid in self._places or self._is_item_of_another(oid, folder):
                 other_items.add(oid)
                 return False
             return True
@@ -72,14 +73,22 @@ class ItemCopy:
         self._collect(is_own)
         return other_items <= self._copied
 
-    def _is_item(self, oid: bytes) -> bool:
-        with suppress(POSKeyError, BrokenData):
-            return hasattr(type(self._past.get(oid)), 'getId')
+    def _is_item_of_another(self, oid: bytes, folder: Any) -> bool:
+        """Return whether it is an item of Zope, and neither in the folder nor, like a portlet, a
+        part of a copied object."""
+        with suppress(POSKeyError, BrokenData, AttributeError):
+            found = self._past.get(oid)
+            if not hasattr(type(found), 'manage_workspace'):    # as all items of Zope have
+                return False
+            if str(found.getId()).startswith('++'):     # no folder accepts such a name
+                return False
+            return not (self._was_in(folder, oid) or self._has_copied_parent(found))
         return False
 
     def _collect(self, needs_copy: Callable[[bytes, Any], bool]) -> None:
         self._copied = {self._item}
         self.missing = set()
+        self.changed = set()
         # Each with the nearest folder of Zope on the way to it.
         waiting: list[tuple[bytes, Any]] = [(self._item, None)]
         while waiting:
@@ -104,9 +113,17 @@ class ItemCopy:
             return False
         if not self._is_outside(oid):
             return True
-        if self._has_copied_parent(oid) or self._was_in(folder, oid):
+        # An index may still name a deleted folder's page, which leads back to the original.
+        if self._has_copied_parent(self._live.get(oid)) or self._was_in(folder, oid):
             self._contents.add(oid)
             return True
+        if self._has_changed(oid):
+            self.changed.add(oid)
+        return False
+
+    def _has_changed(self, oid: bytes) -> bool:
+        with suppress(POSKeyError, BrokenData):
+            return bool(self._past._storage.load(oid)[1] != self._live._storage.load(oid)[1])
         return False
 
     def _is_outside(self, oid: bytes) -> bool:
@@ -116,10 +133,9 @@ class ItemCopy:
             self._outside = _reachable(self._live, self._contents)
         return u64(oid) in self._outside and self._lineage.is_same(oid)
 
-    def _has_copied_parent(self, oid: bytes) -> bool:
-        """An index may still name a deleted folder's page, which leads back to the original."""
+    def _has_copied_parent(self, found: Any) -> bool:
         with suppress(POSKeyError, BrokenData):
-            parent = getattr(self._live.get(oid), '__parent__', None)
+            parent = getattr(found, '__parent__', None)
             return getattr(parent, '_p_oid', None) in self._copied
         return False
 

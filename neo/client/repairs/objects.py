@@ -1,4 +1,5 @@
 """Brings back a deleted item, and replaces a missing object or a blob's lost file."""
+import logging
 from collections.abc import Iterator
 from contextlib import contextmanager, nullcontext, suppress
 from typing import Any
@@ -11,6 +12,8 @@ from ZODB.utils import p64
 from .item_copies import ItemCopy
 from .past import Past, open_past
 from .transactions import RepairError, find, number_of, opened
+
+LOGGER = logging.getLogger('neo.client')
 
 
 def recover_item(container: Any, name: Any, past: Past) -> Any:
@@ -67,6 +70,10 @@ def recover_item(container: Any, name: Any, past: Past) -> Any:
     with opened(connection.db()) as fresh:
         if name not in fresh.get(container._p_oid):
             raise RepairError('%r is absent after the commit' % (name,))
+    if changed := sorted(copy.changed):
+        LOGGER.warning('%r refers to %d live objects that have changed since, such as 0x%s. They'
+                       ' keep their current state: see "Recover a deleted folder" in'
+                       ' docs/investigate.md', name, len(changed), changed[0].hex())
     if missing := sorted(copy.missing):
         raise RepairError('%r was recovered, but the past lacks %d of its objects, such as 0x%s:'
                           ' delete it and use an earlier past, or see "Find broken references" in'

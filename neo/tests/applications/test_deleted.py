@@ -68,6 +68,10 @@ def test_only_a_reference_to_another_item_needs_a_search_of_the_site(target: str
             return app['archive'].aq_base if target == 'a sibling' else app
 
         app['news'].related = [find_target()]
+        # Plone gives its pages such parts.
+        app['news'].portlets = Folder('++contextportlets++left')
+        app['news'].comment = Folder('comment')
+        app['news'].comment.__parent__ = app['news'].aq_base
         transaction.commit()
         past = u64(db.lastTransaction()) + 1
         app._delObject('news')

@@ -291,3 +291,18 @@ def test_a_reference_to_a_replaced_parent_leads_to_its_successor(database: Datab
     del folder['news']
     database.commit()
     assert recover_item(folder, 'news', past).section is site['section']
+
+
+@pytest.mark.parametrize('is_spoiled', [False, True])
+def test_a_warning_names_live_objects_that_have_changed(
+        database: Database, caplog: pytest.LogCaptureFixture, is_spoiled: bool) -> None:
+    order = database.connection.root.indexed = Page(total=100)
+    tree = database.add(OOBTree({'orders': OOBTree({1: order})}))
+    past = database.now()
+    del tree['orders']
+    if is_spoiled:
+        order.total = 0
+    database.commit()
+    assert recover_item(tree, 'orders', past)[1] is order
+    warning = '1 live objects that have changed since, such as 0x' + order._p_oid.hex()
+    assert (warning in caplog.text) is is_spoiled
