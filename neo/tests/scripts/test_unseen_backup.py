@@ -124,3 +124,20 @@ def test_mount_points_are_looked_up(tmp_path: Path, monkeypatch: pytest.MonkeyPa
     assert missing('unit/main') == '%s/unit' % tmp_path
     Path(MOUNTED).write_text('36 35 8:1 / %s/a\\040b rw - ext4 /dev/d rw\n' % tmp_path)
     assert missing('link/main') is None
+
+
+def a_deployed_machine_loses_both_disks() -> None:
+    prepare()
+    Path('/opt/neo').symlink_to(Path(BIN).parent)       # so that nothing is downloaded
+    shell('%s && %s' % (MOUNT, INSTALL))
+    os.remove('neo-cluster/used-backup')        # as after an installation by an earlier release
+    assert WARNING not in shell('neoctl deploy -y')
+    shell('supervisorctl stop all; rm -r /var/lib/neo/main && mkdir /var/lib/neo/main')
+    shell('umount %s && mkdir %s/main' % (POINT, POINT))
+    assert 'installed before, but %s/main has no backup' % POINT in shell('neoctl deploy -y')
+    visit('nothing', status=1)
+
+
+@pytest.mark.release
+def test_deploy_writes_and_reads_the_record(tmp_path: Path) -> None:
+    play(a_deployed_machine_loses_both_disks, tmp_path)
