@@ -23,7 +23,11 @@ def recover_item(container: Any, name: Any, past: Past) -> Any:
     Zope's subscribers use the transaction of the thread, so this commits the container's own
     transaction, with whatever else it has changed.  Raise RepairError.
     """
-    connection = container._p_jar
+    connection = getattr(container, '_p_jar', None)
+    if connection is None:
+        raise RepairError('the parent must be a stored object, such as connection.root()')
+    if past is None:
+        raise RepairError('give the tid of the deletion as the past, or the path of a Data.fs')
     is_zope = hasattr(container, '_importObjectFromFile')
     _check_absent(container, name)
     with open_past(connection, past) as earlier, opened(connection.db()) as live:
@@ -37,8 +41,9 @@ def recover_item(container: Any, name: Any, past: Past) -> Any:
                 old_container = earlier.get(container._p_oid)
             item = old_container[name]
         except KeyError:
-            raise RepairError('the past does not have %r there. If a pack has removed that time,'
-                              ' see "Take the past from a backup" in docs/investigate.md'
+            raise RepairError('the past does not have %r there. Check the name, and that the tid is'
+                              ' that of the deletion. If a pack has removed that time, see "Take'
+                              ' the past from a backup" in docs/investigate.md'
                               % (name,)) from None
         if getattr(item, '_p_oid', None) is None:
             raise RepairError('%r is not a persistent object: assign it instead' % (name,))

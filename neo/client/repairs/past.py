@@ -36,7 +36,8 @@ def open_past(connection: Connection, past: Past | None) -> Iterator[Any]:
     else:
         path = os.fspath(past)
         if not os.path.isfile(path):
-            raise RepairError('%s is not a file: give the path of the restored Data.fs' % path)
+            raise RepairError('%s is not a file: give the path of the restored Data.fs, or a tid'
+                              ' without quotes' % path)
         blobs = os.path.join(os.path.dirname(os.path.abspath(path)), 'blobs')
         storage = FileStorage(path, read_only=True,
                               blob_dir=blobs if os.path.isdir(blobs) else None)

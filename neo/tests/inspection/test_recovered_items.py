@@ -306,3 +306,13 @@ def test_a_warning_names_live_objects_that_have_changed(
     assert recover_item(tree, 'orders', past)[1] is order
     warning = '1 live objects that have changed since, such as 0x' + order._p_oid.hex()
     assert (warning in caplog.text) is is_spoiled
+
+
+def test_wrong_arguments_are_explained(database: Database) -> None:
+    tree = database.add(OOBTree())
+    with pytest.raises(RepairError, match=r'such as connection.root\(\)'):
+        recover_item(database.connection.root, 'news', database.now())
+    with pytest.raises(RepairError, match='give the tid of the deletion'):
+        recover_item(tree, 'news', None)
+    with pytest.raises(RepairError, match='a tid without quotes'):
+        recover_item(tree, 'news', hex(database.now()))
