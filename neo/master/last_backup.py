@@ -25,7 +25,7 @@ FAILURE_LIFETIME = 30 * 86400   # seconds; several weekly checks, so only a reti
 
 
 class Backups:
-    """`now()` returns the time by which backups are dated."""
+    """`now()` returns the time by which backups and checks are dated."""
 
     def __init__(self, node: Node, members: Members, tables: Tables, notes: Notes,
                  imports: Imports, now: Callable[[], float]) -> None:
@@ -67,7 +67,7 @@ class Backups:
         self._imports.record(previous, last)
 
     def checked(self, directory: str, passed: bool) -> None:
-        self._record(FAILED_CHECKS, directory, not passed, int(self._node.now))
+        self._record(FAILED_CHECKS, directory, not passed, int(self.now()))
 
     def was_found(self, directory: str) -> bool:
         """Return whether a check has found a backup there.  A mirror is known in no other way."""
@@ -80,7 +80,7 @@ class Backups:
         self._notes.put(CHECKED_BACKUPS, *found[-MAX_FOUND:])
 
     def set_diverged(self, directory: str, is_undecided: bool) -> None:
-        hour = int(self._node.now) // 3600 * 3600       # --follow reports every few seconds
+        hour = int(self.now()) // 3600 * 3600           # --follow reports every few seconds
         self._record(DIVERGED_BACKUPS, directory, is_undecided, hour)
 
     def _record(self, note: Declared[Failure], directory: str, has_failed: bool, time: int) -> None:
@@ -93,7 +93,7 @@ class Backups:
         """Return the recent failures, oldest first.  An earlier primary's clock may have been
         ahead, but a time in the far future is invalid."""
         return [failure for failure in self._notes.read(note)
-                if abs(self._node.now - failure.time) < FAILURE_LIFETIME][-MAX_FAILURES:]
+                if abs(self.now() - failure.time) < FAILURE_LIFETIME][-MAX_FAILURES:]
 
     def failed_check(self) -> str:
         """Return a description of the directories whose last check has failed, or ''."""

@@ -46,6 +46,14 @@ def test_the_latest_one_counts_unless_it_can_not_be() -> None:
     assert known(admin)[1] == 100
 
 
+def test_of_two_at_the_same_time_the_one_reported_last_counts() -> None:
+    talk, (storage,) = running()
+    time = talk.now
+    for tid in 1, 2:
+        storage.say(BackupKept(Backup(tid, time)))
+    assert talk.node.backups.last == Backup(2, time)
+
+
 def test_a_report_counts_although_its_client_has_left() -> None:
     talk, (storage,) = running()
     gone, other = talk.client(), talk.client()

@@ -3,10 +3,11 @@ from typing import Any
 
 import pytest
 
-from neo.cluster.ids import tid_at, time_of
+from neo.cluster.ids import tid_at, time_of, utc
 from neo.cluster.monitoring.problems import CLOCK
 from neo.cluster.nodes import roles
 from neo.cluster.nodes.system_clock import LASTING
+from neo.master.last_backup import FAILURE_LIFETIME
 from neo.master.serving.commit.clock_watch import FOLLOWS, STAYS
 from neo.protocol import packets
 from neo.protocol.limits import EXPIRY_NOTICE
@@ -238,3 +239,23 @@ def test_a_certificate_is_due_by_the_clock_that_will_refuse_it() -> None:
     end = int(site.talk.now + EXPIRY_NOTICE + HOUR)
     client = site.talk.client(role=roles.CLIENT, certificate=Certificate('zope', 0, end))
     assert site.master.members.clients[client.id].data.expiry
+
+
+def test_maintenance_ends_by_the_system_clock() -> None:
+    site = Site()
+    site.set_clock(HOUR)
+    answer = site.order(packets.SetMaintenance('S1', 600))
+    assert 'until ' + utc(site.talk.now + HOUR + 600) in answer.message
+
+
+def test_the_time_of_a_failed_check_follows_too() -> None:
+    site = Site()
+    backups = site.master.backups
+    site.set_clock(DAY, LASTING + 5)
+    backups.checked('/backup', passed=False)
+    backups.set_diverged('/backup', is_undecided=True)
+    assert backups.failed_check().endswith(utc(site.talk.now + DAY))
+    site.jump(FAILURE_LIFETIME - 2 * HOUR)
+    assert backups.failed_check() and backups.diverged()
+    site.jump(3 * HOUR)
+    assert not backups.failed_check()

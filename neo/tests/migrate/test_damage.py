@@ -164,6 +164,28 @@ def test_a_new_object_with_the_oid_of_one_that_its_transaction_has_changed(site:
             copy_to_file(site.path, site.copy, history=history)
 
 
+def test_a_changed_object_with_the_oid_of_another_in_its_transaction(site: Site) -> None:
+    with closing(ZODB.DB(str(site.path))) as db:
+        with db.transaction() as connection:
+            for name in 'a', 'b':
+                connection.root()[name]['text'] = 'late'
+        first, second = next(db.storage.iterator(db.lastTransaction()))
+    site.flip(second.pos + 7, u64(first.oid) ^ u64(second.oid))
+    with pytest.raises(DamagedSource, match='does not point to the previous revision'):
+        DataFile(str(site.path)).check_intact()
+
+
+def test_a_later_revision_reveals_a_wrong_oid_that_a_pack_has_copied(site: Site) -> None:
+    with closing(ZODB.DB(str(site.path))) as db:
+        db.pack(TimeStamp(db.lastTransaction()).timeTime() + 1e-5)
+        first, second, _ = next(db.storage.iterator())
+        with db.transaction() as connection:
+            connection.get(first.oid)['text'] = 'late'
+    site.flip(second.pos + 7, u64(first.oid) ^ u64(second.oid))
+    with pytest.raises(DamagedSource, match='does not point to the previous revision'):
+        DataFile(str(site.path)).check_intact()
+
+
 def test_a_new_object_may_be_stored_twice(site: Site) -> None:
     with closing(FileStorage(str(site.path))) as storage:
         data, _ = storage.load(p64(1))
@@ -226,6 +248,15 @@ def test_a_wrong_pointer_to_the_previous_revision_does_no_harm(site: Site) -> No
     site.flip(site.superseded + 23)
     copy_to_file(site.path, site.copy)
     assert state_of(site.copy) == site.state
+
+
+def test_a_pointer_to_no_earlier_record_does_no_harm(site: Site) -> None:
+    data = bytearray(site.path.read_bytes())
+    pointer = site.pages[0] + 16
+    for place in range(site.superseded + 1, site.pages[0] + 1):
+        data[pointer:pointer + 8] = p64(place)
+        site.path.write_bytes(data)
+        DataFile(str(site.path)).check_intact()
 
 
 def test_unusual_chains_of_revisions_are_no_damage(site: Site) -> None:

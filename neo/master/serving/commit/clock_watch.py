@@ -35,6 +35,8 @@ class ClockWatch:
         self._poller = Poller(node)
         self._system_offsets: dict[Peer, float] = {}    # of the storages' clocks, from `node.now`
         self._is_first_look = True
+        # The starts of the gaps that a further step has closed, since tids were last moved.
+        self._unfollowed: set[int] = set()
         self._start = self._present()       # of the next gap: tids were right until then
         self._inherited_end = max(transactions.last_given,
                                   latest_event(tables, tables.in_force, notes))
@@ -61,12 +63,15 @@ class ClockWatch:
         self._warn(behind, is_outvoted)
         if self._is_first_look:
             self._close_unless(behind, self._inherited_end)
-            self._is_first_look = False
         elif has_followed or behind:
             self._close_unless(behind, end)
+        if self._is_first_look or has_followed:
+            self._unfollowed.clear()
+        self._is_first_look = False
         gives_tids = not self._tables.in_force.follows
         self._note(behind if gives_tids and not is_outvoted else 0)
         if not behind:
+            self._empty_unfollowed()
             self._start = self._present()
 
     def _present(self) -> int:
@@ -119,6 +124,14 @@ class ClockWatch:
             end += STALLED
         self._start = max(gap.first + 1, end)
         self._put([*gaps[:-1], gap._replace(last=self._start, is_open=False)])
+        self._unfollowed.add(gap.first)
+
+    def _empty_unfollowed(self) -> None:
+        """The clock has come back by several steps, so all of them were wrong."""
+        if self._unfollowed:
+            self._put([_emptied(gap) if gap.first in self._unfollowed else gap
+                       for gap in self._noted()])
+            self._unfollowed.clear()
 
     def _note(self, behind: int) -> None:
         gaps = self._noted()
@@ -130,9 +143,7 @@ class ClockWatch:
             # It replaces an empty gap with the same start.
             self._put([*[other for other in gaps if other.first != gap.first], gap])
         elif is_open and not behind:
-            # Tids were right all the time.  The empty gap replaces what a backup has recorded.
-            first = gaps[-1].first
-            self._put([*gaps[:-1], ClockGap(first, first, 0, 0, is_open=False)])
+            self._put([*gaps[:-1], _emptied(gaps[-1])])
 
     # -- the warning ------------------------------------------------------------------------------
     def _warn(self, behind: int, is_outvoted: bool) -> None:
@@ -144,3 +155,8 @@ class ClockWatch:
                 advice = FOLLOWS
             found.append(CLOCK.problem(difference=difference(gap), advice=advice))
         self._report(found)
+
+
+def _emptied(gap: ClockGap) -> ClockGap:
+    """Tids were right all the time.  The empty gap replaces what a backup has recorded."""
+    return ClockGap(gap.first, gap.first, 0, 0, is_open=False)

@@ -45,7 +45,7 @@ def set_maintenance(master: MasterWithServing, peer: Peer, packet: SetMaintenanc
         if len(entries) > MAX_NODES:
             raise refused('at most %d nodes can be in maintenance', MAX_NODES)
         text = '%s in maintenance for %s, until %s: no rebuild and no alerts' % (
-            _are(ids), period_words(packet.seconds), utc(master.now + packet.seconds))
+            _are(ids), period_words(packet.seconds), utc(master.system_time() + packet.seconds))
         if ended := master.serving.planned_stops.bypassed_beside(ids):
             last = max(ids, key=lambda id: (id[0], node_order(id)))     # a storage, if there is one
             text += ('. The bypass of %s ends, so commits will be slower. Wait until `neoctl'

@@ -51,12 +51,13 @@ class LimitedHolds:
         return [Hold(holder, tid, ended + kept)] if is_noted else []
 
     def _of_gaps(self, kept: int) -> list[Hold]:
-        """So do the tids of a gap, once a restart has taken its step up.  A gap that ends in the
-        future has not aged them, and may come from a wrong jump."""
+        """So do the tids of a gap, once a restart has taken its step up.  A gap that is open, or
+        ends in the future, has not aged them, and may come from a wrong jump."""
         now = self._holds.now()
         packed = self._tables.in_force.packed
         ends = [(gap.first, time_of(gap.last) + gap.behind)
-                for gap in self._clock_gaps() if gap.behind and packed < gap.last]
+                for gap in self._clock_gaps()
+                if gap.behind and not gap.is_open and packed < gap.last]
         return [Hold("the tids that were behind the system's clock", tid, end + kept)
                 for tid, end in ends if end - CLOCK_TOLERANCE < now < end + kept]
 
