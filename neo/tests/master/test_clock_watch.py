@@ -154,9 +154,43 @@ def test_the_next_term_continues_a_gap_only_if_it_has_the_same_one() -> None:
     assert site.gaps() == [gap._replace(last=last, is_open=False)]
 
 
+@pytest.mark.parametrize('step, lasts, restarts_with, is_kept', [
+    (-30 * DAY, 6, 0, False),
+    (-30 * DAY, 6, -30 * DAY, True),
+    (-30 * DAY, 6, -4, True),           # the new clock is before the last tid
+    (-30 * DAY, LASTING + 5, 0, True),
+    (-60, 6, 0, True),                  # the restart may have taken that long
+])
+def test_a_reboot_can_correct_a_brief_jump_back(
+        step: int, lasts: int, restarts_with: int, is_kept: bool) -> None:
+    site = Site()
+    site.set_clock(step, lasts)
+    site.write(oids=(0,))
+    site.step_of_clock = restarts_with
+    site.next_term()
+    site.wait(3)
+    assert bool(site.gaps()) is is_kept
+
+
+def test_packs_keep_their_pace_after_tids_have_followed() -> None:
+    site = Site()
+    site.order(packets.SetPolicy('keep-history', HOUR))
+    site.set_clock(DAY, LASTING - 5)
+    within = site.write(oids=(0,))
+    site.wait(120)
+    after = site.write(oids=(0,))
+    packs = site.serving.automatic_packs
+    site.jump(HOUR - 130)
+    assert packs.wanted(HOUR) < within
+    site.jump(120)
+    assert within < packs.wanted(HOUR) < after
+    site.jump(20)
+    assert packs.wanted(HOUR) == after
+
+
 def test_a_gap_covers_the_tids_that_wait_for_the_clock() -> None:
     site = Site()
-    site.set_clock(-HOUR)
+    site.set_clock(-HOUR, LASTING + 5)
     last = site.write(oids=(0,))
     site.step_of_clock = 0
     site.next_term()

@@ -229,6 +229,7 @@ class Clock:
         self._behind = min(0.0, votes[(len(votes) - 1) // 2])
         self._lag = votes[len(votes) // 2]      # of `node.now`, behind half of the nodes
         self._offset = clock_correction(node, self._followed.values())      # added to `node.now`
+        self._offsets = [(node.now, self._offset)]      # of this term, each with its start
         if self._offset < node.system_clock.followed:
             node.log('the clock of this master is %.0f s ahead of those of all storages: it is not'
                      ' used for tids', node.system_clock.followed - self._offset,
@@ -260,6 +261,7 @@ class Clock:
             return False
         self._node.log("tids follow the system's clock, by %.0f s", offset - self._offset)
         self._offset = offset
+        self._offsets.append((self._node.now, offset))
         return True
 
     def agreed_time(self) -> float:
@@ -271,6 +273,13 @@ class Clock:
         """Return a time that this master and most nodes have reached, for removing history.  It
         follows no step: that would end holds, and age the tids that were given before."""
         return max(0.0, self._node.now + self._behind)
+
+    def time_before(self, seconds: float) -> float:
+        """Return `cautious_time` as it was so long ago, with the steps that tids had followed by
+        then.  So the tids up to that time are really so old."""
+        then = self._node.now - seconds
+        followed = [offset for start, offset in self._offsets if start <= then]
+        return max(0.0, self.cautious_time() - seconds + max([0.0, *followed]))
 
     def ahead(self, tid: int) -> float:
         """Return how many seconds `tid` is ahead of every clock."""

@@ -66,7 +66,7 @@ class AutomaticPacks:
     def wanted(self, kept: int) -> int:
         """Return the tid up to which the history is older than `kept` seconds."""
         last = self._transactions.last_told
-        return min(last, tid_at(max(0.0, self._holds.now() - kept))) if kept else last
+        return min(last, tid_at(self._holds.time_before(kept))) if kept else last
 
     def _interval(self, kept: int) -> float:
         return min(max(kept / 10, self._cadence.shortest), self._cadence.longest)
@@ -191,7 +191,7 @@ class AutomaticPacks:
                    Figure('history_held', None, int(self._holding is not None))]
         if table.packed:
             figures.append(Figure('history_seconds', None, max(0, min(
-                MAX_ID, int(self._holds.now() - time_of(table.packed))))))
+                MAX_ID, int(self._holds.time_before(0) - time_of(table.packed))))))
         return PolicyStatus(KEEP_HISTORY, '%s; %s' % (text, self._next_step(kept)),
                             self._limited.problem(kept), tuple(figures))
 
@@ -204,7 +204,7 @@ class AutomaticPacks:
             return 'the next pack waits for ' + waits_for
         if self._holding is not None:
             return self._limited.describe(self._holding)
-        expiry = time_of(self._tables.in_force.packed) + kept - self._holds.now() if (
+        expiry = time_of(self._tables.in_force.packed) - self._holds.time_before(kept) if (
             self._tables.in_force.packed) else 0
         return 'the next pack is due within ' + duration(
             max(1, self._due_at - self._node.now, expiry))

@@ -60,6 +60,9 @@ class Holds:
     def now(self) -> float:
         return self._clock.cautious_time()
 
+    def time_before(self, seconds: float) -> float:
+        return self._clock.time_before(seconds)
+
     # -- what is held ---------------------------------------------------------------------------
     def copies(self, kept: int) -> list[Hold]:
         """Return the holds of backups and standbys, including those beyond their limit, which comes
