@@ -18,8 +18,11 @@ ADMITTED = 'applications are admitted'
 REFUSED = 'applications are refused, because '
 LOOKING = REFUSED + 'the backup in %(place)s is being looked at'
 UNREADABLE = (REFUSED + 'this volume is empty, and the backup in %(place)s may have the site, but'
-              ' cannot be read (%(problem)s). Check the place and the key in the settings of this'
-              ' server. To start a new site anyway, run `neoctl resume --accept-data`')
+              ' cannot be read (%(problem)s). %(remedy)s. To start a new site anyway, run'
+              ' `neoctl resume --accept-data`')
+CHECK_SETTINGS = 'Check the place and the key in the settings of this server'
+IF_MISSING = ('Check the place in the settings of this server, and that its disk is mounted. For a'
+              ' new site, create that directory')
 AWAITED = (REFUSED + 'this volume is new, and the site is in the backup %(place)s. If its own'
            ' volume is on another machine, start the server there. If that is lost, run'
            ' `neoctl restore --in-place`. To begin a new site here, run `neoctl resume'
@@ -66,6 +69,7 @@ class Admission:
         self._volume = volume
         self._verdict: Verdict | None = None    # the last one that the job has reported
         self._problem = ''              # of the job
+        self._is_missing = False        # the directory, at the time of that problem
         self._now = now
         self._looks_until = -inf
         # From then on it refuses nobody: a mistaken restore elsewhere must not stop production.
@@ -97,6 +101,8 @@ class Admission:
     def report(self, message: Message) -> None:
         """Take note of what the backup job has found."""
         self._problem = message.get('problem', self._problem)
+        if 'problem' in message:
+            self._is_missing = bool(message.get('is_missing'))
         if 'verdict' in message:
             self._verdict = Verdict[message['verdict']]
         if message.get('is_up_to_date') and self._is_looking:
@@ -269,4 +275,5 @@ class Admission:
     def _text(self, template: str) -> str:
         assert self._backup is not None
         return template % {'place': self._backup.place, 'problem': self._problem,
+                           'remedy': IF_MISSING if self._is_missing else CHECK_SETTINGS,
                            'staging': STAGING}

@@ -68,7 +68,8 @@ class BackupJob:
         except FAILURES as error:
             if self._is_interrupted:
                 return 0
-            self._channel.send(problem=self._explained(error))
+            is_missing = os.path.isabs(backup.place) and not os.path.lexists(backup.place)
+            self._channel.send(problem=self._explained(error), is_missing=is_missing)
             return 1
         return 0
 

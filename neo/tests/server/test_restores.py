@@ -252,3 +252,12 @@ def test_each_volume_continues_a_bucket_in_a_generation_of_its_own(new_server, t
     wait_for(lambda: generations() == [1, 2, 3], 'a new generation', 90)
     old.ctl('restore', at(old.edit('kept')), '-y')
     assert old.names() == 'evening kept morning old'
+
+
+@pytest.mark.release
+def test_a_new_site_opens_once_its_backup_directory_is_created(new_server, backup):
+    missing = backup.with_name('missing')
+    server = new_server('volume', BACKUP=missing).start()
+    server.wait_status('For a new site, create that directory')
+    missing.mkdir()
+    server.edit('page')
