@@ -8,10 +8,11 @@ from ..cli import zodb_ids
 from ..cli.progress import Line
 from ..cli.tables import Data, id_text, short, short_oid, size
 from ..cli.tids import future_text, is_future
+from ..cluster.clock_gaps import difference, other_readings
 from ..cluster.formatting import count, printable
 from ..cluster.ids import time_of, utc
 from ..cluster.monitoring.summary import Nothing
-from ..protocol.types import MAX_ID
+from ..protocol.types import MAX_ID, ClockGap
 from ..runtime.system.output import is_result_lost
 from .base.arguments import argument, up_to
 from .base.command import Misused, Output, Query, Result
@@ -62,12 +63,15 @@ class Log(Query):
             raise Misused('--since is later than --until')
 
     def run(self) -> Output:
-        with self.cluster.snapshot(holds_history=True) as (snapshot, line):
+        description = self.cluster.describe()
+        with self.cluster.snapshot(holds_history=True, description=description) as (snapshot, line):
             if self.tid is None:
                 found = self._list(snapshot, line)
             else:
                 found = self._show_one(self.tid, snapshot, line)
             snapshot.check_timeline()
+        found['notes'] += _clock_notes('--since', self.since, description.clock_gaps)
+        found['notes'] += _clock_notes('--until', self.until, description.clock_gaps)
         if self.is_json:
             return Result(found, ())
         for note in found['notes']:
@@ -129,6 +133,13 @@ class Log(Query):
             notes.append('These are %d of %d objects.' % (self.limit, found['objects']))
         notes += _packed(snapshot, tid)
         return {**found, 'notes': notes}
+
+
+def _clock_notes(option: str, time: int | None, gaps: Iterable[ClockGap]) -> list[str]:
+    readings = {} if time is None else other_readings(gaps, time, 0)
+    return ["Tids were %s then. If you took the time from the server's clock, use %s %s (%s)."
+            % (difference(gap), option, id_text(other), utc(time_of(other)))
+            for other, gap in readings.items()]
 
 
 def _transaction(transaction: 'Transaction') -> Data:

@@ -112,7 +112,8 @@ def check_clock(cluster: Connection, description: DescribeCluster.Answer, time: 
             if not is_past_gap and first_after(min(time, other)) <= max(time, other):
                 raise Nothing(
                     'NEO cannot know the state at %s: tids were %s then. Give a tid instead: %#018x'
-                    ' for that time by the clock, or %#018x by the tids'
+                    " if that time is from the server's clock, or %#018x if it is from"
+                    " `neoctl log` or Zope's history"
                     % (utc(time_of(time)), difference(gap), other, time))
 
 

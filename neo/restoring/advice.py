@@ -2,6 +2,7 @@
 knows its own command line, so it supplies the commands."""
 import time
 from collections.abc import Iterator
+from itertools import zip_longest
 from typing import Protocol
 
 from ..backup.store.branches import Branch, candidates
@@ -79,8 +80,10 @@ class Adviser:
             tid_text(tid), self.commands.restoring(location, branch.number, tid)), found
 
     def _candidates(self, fork: Fork) -> Iterator[str]:
-        for point in fork.candidates:
+        for point, label in zip_longest(fork.candidates, fork.labels):
             yield title(point.name) + ':'
+            if label:
+                yield '  ' + label
             yield '  To restore this state, run ' + self.commands.restoring(*point.name)
 
     def _branches(self, backup: ClusterBackup) -> Iterator[str]:

@@ -44,10 +44,11 @@ class Offer(NamedTuple):
 
 class Fork(NamedTuple):
     """Several states may be meant.  If the sides of a backup await a decision, that is `undecided`,
-    and each of its branches is a candidate."""
+    and each of its branches is a candidate.  `labels` say when each candidate is the right one."""
     reason: str
     candidates: tuple[Point, ...] = ()
     undecided: ClusterBackup | None = None
+    labels: tuple[str, ...] = ()
 
 
 class Refusal(NamedTuple):
@@ -62,6 +63,8 @@ class Refusal(NamedTuple):
 Resolution = Point | Offer | Fork | Refusal
 
 UNDECIDED = 'the backup has forked, and this restore depends on the branch'
+BY_CLOCK = "If the time is from the server's clock, this is the estimated state"
+BY_TIDS = "If the time is from `neoctl log` or Zope's history, this is the state"
 
 
 def resolve(request: Request, catalog: Catalog) -> Resolution:
@@ -91,9 +94,9 @@ def _after_clock_step(request: Request, wanted: Time | OrLatest, point: Point,
         utc(time_of(wanted.last)), difference(readings[max(readings)]))
     states = _distinct([*filter(None, others), point])
     if len(states) == 1:
-        return Fork(reason + ', and the backup has that time only by the tids', states)
-    return Fork(reason + '. The first state is an estimate by that clock, and the last is by the'
-                ' tids', states)
+        reason += ', and the backup has that time only by the tids'
+    labels = tuple(BY_TIDS if state.last_tid == point.last_tid else BY_CLOCK for state in states)
+    return Fork(reason, states, labels=labels)
 
 
 def _distinct(states: list[Point]) -> tuple[Point, ...]:

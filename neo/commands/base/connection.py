@@ -83,10 +83,13 @@ class Connection:
                 yield storage
 
     @contextmanager
-    def snapshot(self, holds_history: bool) -> Iterator[tuple['Snapshot', Line]]:
+    def snapshot(self, holds_history: bool, description: DescribeCluster.Answer | None = None,
+                 ) -> Iterator[tuple['Snapshot', Line]]:
         """Yield the present state of the database, and a line for progress."""
         from ...inspection.snapshot import Snapshot
-        with progress_line() as line, self.client(self.describe(), cache_size=0) as storage:
+        if description is None:
+            description = self.describe()
+        with progress_line() as line, self.client(description, cache_size=0) as storage:
             yield Snapshot(storage.internals, holds_history), line
 
 

@@ -3,7 +3,7 @@ from neo.backup.store.branches import OrLatest
 from neo.cluster.ids import tid_at, time_of
 from neo.protocol.types import ClockGap
 from neo.restoring.catalog import Point
-from neo.restoring.resolve import Fork, Offer, Refusal, Request, resolve
+from neo.restoring.resolve import BY_CLOCK, BY_TIDS, Fork, Offer, Refusal, Request, resolve
 
 from .lives import HOUR, Life, second
 from .test_lookup import at, candidates, state_at
@@ -82,7 +82,7 @@ def test_a_commit_in_a_second_gap_does_not_end_the_doubt_of_the_first() -> None:
 def test_the_refusal_says_which_state_is_which() -> None:
     life = Stepped(behind=HOUR)
     fork = at(life, time_of(life.good) + 1)
-    assert isinstance(fork, Fork) and 'the last is by the tids' in fork.reason
+    assert isinstance(fork, Fork) and fork.labels == (BY_CLOCK, BY_TIDS)
     assert [point.tid for point in fork.candidates] == [life.before, life.good]
 
 

@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from ...backup.store.directory import Directory
+from ..advice import advised
 from ..daemons import wait_for
 from ..forkserver import ROOT
 from .servers import Server
@@ -34,12 +35,20 @@ def test_a_time_after_a_step_never_gives_the_spoiled_state(
     server.wait_backup()
 
     refusal = server.ctl('truncate', '-y', good, status=1)
-    by_clock = re.findall('(0x[0-9a-f]+) for that time by the clock', refusal)
+    by_clock = re.findall("(0x[0-9a-f]+) if that time is from the server's clock", refusal)
     assert '1 transaction would be removed' in server.ctl('truncate', '--dry-run', *by_clock)
     assert 'nothing would be removed' in server.ctl('truncate', '--dry-run', time.time() + STEP)
 
+    option, = re.findall("from the server's clock, use (--until 0x[0-9a-f]+)",
+                         server.ctl('log', '--until', good))
+    whole = server.ctl(*advised(refusal, 'if it is from `neoctl log`'))
+    until = server.ctl('log', *option.split())
+    assert len(re.findall('^2.* 0x', until, re.M)) == len(re.findall('^2.* 0x', whole, re.M)) - 1
+
     refusal = server.ctl('restore', '--in-place', '-y', at(good), status=1)
     assert 'NEO cannot know the state' in refusal
+    assert refusal.index("from the server's clock") < refusal.index("or Zope's history")
+    assert server.ctl(*advised(refusal, 'If the time is from `neoctl log`')) == whole
     assert server.names() == 'good morning spoiled'
     first, _ = re.findall('To restore this state, run `neoctl (.*)`', refusal)
     server.ctl(*shlex.split(first), '-y')
