@@ -118,6 +118,7 @@ class Copier:
                    % (done.target, tid, lost))
         for dropped in done.dropped:
             notify('%s does not keep %s' % (done.target, dropped))
+        source.blobs.add_earlier_losses()
         exception = self.report_losses(source, done.target)
         if source.blobs.lost and done.is_target_a_cluster:
             notify(LIST_LOST_BLOBS)

@@ -5,12 +5,13 @@ from collections.abc import Iterable, Iterator
 from functools import partial
 from hashlib import file_digest
 
+from ZODB.blob import is_blob_record
 from ZODB.POSException import POSKeyError
 from ZODB.utils import p64
 
 from ...backup.store.branches import Branch
 from ...backup.store.directory import Directory
-from ...backup.store.entries import METADATA, REFERENCED, STORED, STORED_BLOB, Entry
+from ...backup.store.entries import CHUNK, METADATA, REFERENCED, STORED, STORED_BLOB, Entry
 from ...backup.store.errors import BackupError, Damaged, DamagedContent
 from ...backup.store.file_format import IndexedBlob, Summary, indexed_blob
 from ...client.blobs import record as blob_record
@@ -25,6 +26,8 @@ from .bucket_search import READ_FAILURES, BucketSearch, NotFound, ReadContent
 
 RESTARTS = 2                    # of a restore, for one content
 EARLIER = 'an earlier run has restored it without its file'
+LEFT_OUT = 'it already had no file when it was backed up. An older backup may have it'
+BLOB_PICKLE = 100               # bytes, at most.  It is too short to be compressed
 USE_OPTION = 'Repair it; if the file is lost, use --lost-blobs to restore all the rest'
 NO_SEEDING = ('A standby must be an exact copy: run --check and another backup, which replaces the'
               ' file, and seed it then')
@@ -51,6 +54,8 @@ class BlobSearch:
         self._elsewhere: dict[bytes, ReadContent] = {}
         self._absences: dict[tuple[object, ...], str] = {}
         self._replaced: set[bytes] = set()      # the backup should have had them
+        # By oid: the last tid of each blob that was stored without a file, and whether it still is.
+        self._left_out: dict[int, tuple[int, bool]] = {}
         self._contents.read_referenced = self._read
 
     def begin(self, branch: Branch, point: int, target: RestoredFile | RestoredCluster,
@@ -95,9 +100,25 @@ class BlobSearch:
         for entry in entries:
             if entry[0] == METADATA:
                 tid = entry[1]
-            elif entry[0] >= STORED_BLOB and entry[7] is not None:
+            elif entry[0] == STORED and _is_blob_pickle(entry[4]):
+                self._note_revision(entry[1], tid, is_left_out=True)
+            elif self._left_out and entry[0] != CHUNK and entry[1] in self._left_out:
+                self._note_revision(entry[1], tid, is_left_out=False)
+            if entry[0] >= STORED_BLOB and entry[7] is not None:
                 entry = self._restorable(tid, entry)
             yield entry
+
+    def _note_revision(self, oid: int, tid: int, is_left_out: bool) -> None:
+        known, _ = self._left_out.get(oid, (0, False))
+        if tid >= known:                # a restore reads entries more than once
+            self._left_out[oid] = tid, is_left_out
+
+    def add_earlier_losses(self) -> None:
+        """Count as lost the blobs that an earlier restore or a migration has left without a file,
+        and that have none since.  They need no consent, so call this only for the report."""
+        for oid, (tid, is_left_out) in self._left_out.items():
+            if is_left_out:
+                self.lost.setdefault((tid, oid), LEFT_OUT)
 
     def warnings(self) -> Iterator[str]:
         for (tid, oid), why in sorted(self.lost.items()):
@@ -206,6 +227,10 @@ class BlobSearch:
         except READ_FAILURES as error:
             raise DamagedContent('blob %#x cannot be read: %s' % (entry[1], error),
                                  self._contents.name(digest))
+
+
+def _is_blob_pickle(data: bytes | None) -> bool:
+    return data is not None and len(data) <= BLOB_PICKLE and bool(is_blob_record(data))
 
 
 def blobs_in_file(directory: Directory, file: Summary, last: int) -> Iterator[IndexedBlob]:
