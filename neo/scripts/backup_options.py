@@ -149,8 +149,9 @@ def parser() -> Parser:
         ' second; into a bucket, within a minute')
     add('--interval', metavar='SECONDS', type=typed(integer(0, 3600)), help='least time between two'
         ' files of --follow (default: %d in a bucket, otherwise 0)' % BUCKET_INTERVAL)
-    add('--keep', metavar='TIME', type=typed(time_to_keep), help='retention period, such as `90d`:'
-        ' any point in it stays restorable, and older ones expire (default: keep all)')
+    add('--keep', metavar='TIME', type=typed(time_to_keep), help='retention period, in hours, days'
+        ' or weeks, such as `26h`, `90d` or `8w`: any point in it stays restorable, and older ones'
+        ' expire (default: keep all)')
     add('--trust-clock', action='store_true', help='expire although more than half of the retention'
         ' period seems to have passed between two backups')
     add('--background-share', metavar='PERCENT', type=typed(integer(1, 100)), help='share of the'
@@ -270,7 +271,9 @@ def parse(arguments: list[str] | None,
                          ' or -f')
         reader.error('%s needs a cluster: specify -m and -c, or -f' % job)
     is_preview = (job == 'a backup' or options.expire) and options.dry_run
-    has_blob_option = options.reference_blobs or options.include_blobs or options.lost_blobs
+    has_blob_option = options.reference_blobs or options.include_blobs
+    if not options.expire:
+        has_blob_option |= options.lost_blobs
     if is_preview and (options.keep is None or options.follow or options.full or has_blob_option):
         reader.error('-n shows what --keep would remove: give --keep, without --follow, --full or'
                      ' an option for blobs')

@@ -84,7 +84,8 @@ OPTIONS = [
            ' restore', POLICIES[KEEP_HISTORY].syntax, default='leave it as it is'),
     Option('backup', None, backup_place, 'directory or `s3://BUCKET/PREFIX` of the continuous'
            ' backup', 'PLACE', default='%s in the image, if that is mounted' % CONTAINER_BACKUP),
-    Option('keep', None, retention, 'retention period of the backup', 'TIME', default=KEEP),
+    Option('keep', None, retention, 'retention period of the backup, in hours, days or weeks, such'
+           ' as `26h`, `90d` or `8w`', 'TIME', default=KEEP),
     Option('encryption-key', None, path, 'key of the backup; a bucket needs one', 'FILE'),
     *_shared('ca', 'cert', 'key', 'secret-file', 'insecure', 'log-format', 'verbose'),
     Option('http', None, address, 'address of the status page and the metrics', 'HOST[:PORT]',

@@ -8,7 +8,7 @@ from ...cluster.ids import tid_text
 from ...history.errors import Interrupted, writing
 from ..retention.clock import ClockGuard
 from ..retention.expiry import expire, state_of_backup
-from ..retention.preview import Preview, expiring
+from ..retention.preview import Preview, expiring, given_up
 from ..saving.appending import Copying
 from ..saving.machines import hosts_of, is_same_place
 from ..source.connector import Connector
@@ -43,7 +43,7 @@ class ExpiryRequest(JobRequest):
         return 0
 
     def _expire(self, directory: Directory, console: Console) -> None:
-        expiry = Expiry(directory, self.keep, self.trusts_clock, console)
+        expiry = Expiry(directory, self.keep, self.trusts_clock, console, self.may_lack_blobs)
         if self.connect:
             state = state_for_expiry(directory, self.connect, console)
         else:
@@ -74,6 +74,7 @@ class Expiry:
     keep: int
     trusts_clock: bool
     console: Console
+    may_lack_blobs: bool = False
 
     def guard(self, state: State) -> bool:
         """Return whether anything expires.  Raises Declined."""
@@ -82,15 +83,18 @@ class Expiry:
         if not lost or not directory.may_remove or self._objection(state):
             return False
         assert directory.any_file is not None
-        self.console.confirm(directory.any_file.cluster, 'keeping %s removes %s from %s' % (
-            period_words(self.keep), ', '.join(lost), directory.path))
+        loss = 'keeping %s removes %s from %s' % (period_words(self.keep), ', '.join(lost),
+                                                  directory.path)
+        if self.may_lack_blobs and (files := given_up(directory, state, self.keep)):
+            loss += '\nthat gives up ' + files
+        self.console.confirm(directory.any_file.cluster, loss)
         return True
 
     def preview(self, state: State) -> None:
         if objection := self._objection(state):
             self.console.show(objection)
             return
-        for line in Preview(self.directory, state, self.keep).lines():
+        for line in Preview(self.directory, state, self.keep, self.may_lack_blobs).lines():
             self.console.show(line)
 
     def _objection(self, state: State) -> str | None:

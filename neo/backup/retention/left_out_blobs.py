@@ -3,6 +3,7 @@
 Their records are plain ones in all later backups.  Only the files from before that restore still
 say which content they had, so those do not expire (docs/design/backups.md, "Left-out blobs").
 """
+import shlex
 from collections.abc import Generator, Iterable, Iterator
 from contextlib import suppress
 
@@ -33,16 +34,16 @@ def check_none_left_out(directory: Directory, names: Iterable[Name], current: Br
     if next(iter(oids), None) is None:
         return
     plain = yield from _plain_revisions(directory, current, oids, after)
-    found: dict[int, Name] = {}
+    found: dict[int, tuple[Name, IndexedBlob]] = {}
     for name in earlier:
         for blob in _blobs(directory, name):
             yield
             if plain.get(blob.oid) == blob.tid:
-                found[blob.oid] = name
+                found[blob.oid] = name, blob
     if found:
-        oid = min(found)
-        branch, = [branch for branch in directory.branches if branch.number == found[oid].branch]
-        raise LeftOutBlobs(_advice(len(found), oid, plain[oid], branch))
+        name, blob = found[min(found)]
+        branch, = [branch for branch in directory.branches if branch.number == name.branch]
+        raise LeftOutBlobs(_advice(directory, len(found), blob, branch), sorted(found))
 
 
 def _blobs(directory: Directory, name: Name) -> Iterator[IndexedBlob]:
@@ -70,11 +71,18 @@ def _plain_revisions(directory: Directory, current: Branch, oids: Oids,
     return plain
 
 
-def _advice(number: int, oid: int, tid: int, branch: Branch) -> str:
+def _advice(directory: Directory, number: int, blob: IndexedBlob, branch: Branch) -> str:
+    file = 'its object in the bucket'
+    if blob.included:
+        contents = directory.contents
+        file = '%s/%s' % (directory.path, contents.path(contents.name(blob.digest)))
+    tid = blob.tid
     # The blob's own transaction is no point in time if it was backed up after a pack.
     point = min([max(first, tid) for first, last in branch.spans() if last >= tid], default=tid)
     return ('branch %d does not expire: a restore has left %s without a file, and later backups'
-            ' lack the files too. To get one back, repair the backup, and use --restore --object'
-            ' %#x --at %#018x --branch %d. To let the branch expire instead, run'
+            ' lack the files too. To recover blob %#x, put an intact copy of %s back, and run'
+            ' `neobackup --restore %s -f CONF --object %#x --at %#018x --branch %d`.'
+            ' To let the branch expire instead, run'
             ' `neobackup --expire BACKUP --keep PERIOD --lost-blobs`'
-            % (branch.number, count(number, 'blob'), oid, point, branch.number))
+            % (branch.number, count(number, 'blob'), blob.oid, file,
+               shlex.quote(str(directory.path)), blob.oid, point, branch.number))

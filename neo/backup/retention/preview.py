@@ -1,14 +1,16 @@
 """`--keep -n`: what would expire, when the rest will, and the space that this frees."""
 from collections import deque
 from collections.abc import Iterable, Iterator
+from contextlib import suppress
 
 from ...cli.progress import MB
+from ...cluster.formatting import count
 from ...cluster.ids import tid_text, utc
 from ..source.source import State
 from ..store.branches import Branch
 from ..store.directory import Directory
 from ..store.entries import STORED_BLOB, Entry
-from ..store.errors import LeftOutBlobs
+from ..store.errors import Damaged, LeftOutBlobs
 from ..store.file_format import Name, Summary
 from ..verifying.losses import check_no_loss
 from .consolidation import before, check_end, dead_ends, plan
@@ -20,6 +22,8 @@ from .old_full_backups import check_copy, expired_copies, replaced_for
 from .survey import Survey
 from .unused_contents import Named
 
+MOST_NAMED = 20                 # blobs in one line
+
 
 def expiring(directory: Directory, state: State, keep: float) -> list[str]:
     """Name what would expire now, without reading any file."""
@@ -28,8 +32,7 @@ def expiring(directory: Directory, state: State, keep: float) -> list[str]:
         return []
     expired = expired_copies(directory, state, keep)
     lost = ['full backup %d' % copy for copy in sorted({branch.copy for branch in expired})]
-    if not current.problem and all(branch in expired or branch.copy == current.copy
-                                   for branch in without_rejected_copies(directory)):
+    if _is_left_alone(directory, current, expired):
         for files, _ in dead_ends(directory, current, state, keep):
             if files[0].name.branch not in [branch.number for branch in expired]:
                 lost.append('the end of branch %d' % files[0].name.branch)
@@ -40,19 +43,51 @@ def expiring(directory: Directory, state: State, keep: float) -> list[str]:
     return lost
 
 
-def _refusal(check: Iterator[None]) -> str | None:
+def _is_left_alone(directory: Directory, current: Branch, expired: list[Branch]) -> bool:
+    """Return whether the current full backup is intact, and the only one once these are gone."""
+    return not current.problem and all(branch in expired or branch.copy == current.copy
+                                       for branch in without_rejected_copies(directory))
+
+
+def given_up(directory: Directory, state: State, keep: float) -> str:
+    """Name the left-out blobs whose files would expire now with `--lost-blobs`, or return ''."""
+    current = directory.current
+    assert current is not None
+    expired = expired_copies(directory, state, keep)
+    checks = [check_copy(directory, copy) for copy in {branch.copy for branch in expired}]
+    if _is_left_alone(directory, current, expired):
+        checks += [check_end(directory, files, hole, current)
+                   for files, hole in dead_ends(directory, current, state, keep)]
+    oids: set[int] = set()
+    for check in checks:
+        with suppress(Damaged):         # the expiry reports the damage that matters to it
+            if refusal := _refusal(check):
+                oids.update(refusal.oids)
+    return _files_of(sorted(oids)) if oids else ''
+
+
+def _files_of(oids: list[int]) -> str:
+    names = ', '.join(map(hex, oids[:MOST_NAMED]))
+    if len(oids) > MOST_NAMED:
+        names += ' and %d more' % (len(oids) - MOST_NAMED)
+    return 'the files of %s that a restore has left out: %s' % (count(len(oids), 'blob'), names)
+
+
+def _refusal(check: Iterator[None]) -> LeftOutBlobs | None:
     try:
         deque(check, 0)
     except LeftOutBlobs as error:
-        return str(error)
+        return error
     return None
 
 
 class Preview:
     """Works on a directory that is locked for reading.  Dates assume that commits continue."""
 
-    def __init__(self, directory: Directory, state: State, keep: float) -> None:
+    def __init__(self, directory: Directory, state: State, keep: float,
+                 may_lack_blobs: bool = False) -> None:
         self._directory, self._state, self._keep = directory, state, keep
+        self._may_lack_blobs = may_lack_blobs
         self._gone: set[Name] = set()   # files that would be removed or replaced
         self._written = 0.0             # bytes of the files that would replace them
         self._named = Named()           # the contents that would stay
@@ -88,8 +123,9 @@ class Preview:
             seconds = replaced_for(directory, copy, self._state)
             if branch in expired:
                 if refusal := _refusal(check_copy(directory, copy)):
-                    yield refusal
-                    continue
+                    yield self._about(refusal)
+                    if not self._may_lack_blobs:
+                        continue
                 self._gone.update(name for it in expired if it.copy == copy for name in it.names)
                 deque(check_no_loss(directory, branch, current, self._state), 0)
                 yield 'would remove full backup %d, which ends with %s' % (
@@ -107,8 +143,9 @@ class Preview:
             yield warning
         for files, hole in dead_ends(directory, current, state, keep):
             if refusal := _refusal(check_end(directory, files, hole, current)):
-                yield refusal
-                return
+                yield self._about(refusal)
+                if not self._may_lack_blobs:
+                    return
             self._replace(files, before(hole, directory.file_entries(files[0].name)))
             if files[0].name.after + 1 < hole.start:
                 self._written += directory.size([files[0].name])
@@ -136,6 +173,11 @@ class Preview:
                 tid_text(point), self._date(left), self._date(left + longest_wait(keep)))
         yield '%s until the cluster has been packed' % (
             'later points stay' if done else 'nothing expires')
+
+    def _about(self, refusal: LeftOutBlobs) -> str:
+        if self._may_lack_blobs:
+            return 'would give up ' + _files_of(refusal.oids)
+        return str(refusal)
 
     def _date(self, seconds: float) -> str:
         return utc(self._state.time + max(0, seconds))[:10]

@@ -64,3 +64,7 @@ class LostObjects(BackupError):
 
 class LeftOutBlobs(BackupError):
     """Expired files stay, because only they know the blobs that a restore has left out."""
+
+    def __init__(self, text: str, oids: list[int]) -> None:
+        super().__init__(text)
+        self.oids = oids

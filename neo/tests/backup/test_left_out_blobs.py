@@ -10,7 +10,7 @@ from neo.backup.retention.clock import ClockGuard
 from neo.backup.retention.expiry import expire
 from neo.backup.retention.left_out_blobs import check_none_left_out
 from neo.backup.retention.old_full_backups import remove_expired
-from neo.backup.retention.preview import Preview
+from neo.backup.retention.preview import Preview, given_up
 from neo.backup.store.directory import Directory
 from neo.backup.store.entries import LOST, NO_DIGEST, REFERENCED, REMOVED, Entry
 from neo.backup.store.errors import LeftOutBlobs
@@ -26,15 +26,16 @@ from .sites import Site, address, succeeds
 
 RESTORED: dict[str, Any] = dict(history=b'restored', **SECOND)
 WARNING = 'branch 1 does not expire: a restore has left 1 blob without a file'
+FILES = 'the files of 1 blob that a restore has left out: '
 
 
 def expire_on(folder: Directory, day: int, **options: bool) -> None:
     list(remove_expired(folder, state_on(day), KEEP, print, **options))
 
 
-def preview(folder: Directory) -> str:
+def preview(folder: Directory, **options: bool) -> str:
     with Directory(folder.path).reading() as reader:
-        return '\n'.join(Preview(reader, state_on(30), KEEP).lines())
+        return '\n'.join(Preview(reader, state_on(30), KEEP, **options).lines())
 
 
 def restored_without_blob(folder: Directory) -> Name:
@@ -49,6 +50,10 @@ def test_it_stays_until_the_loss_is_accepted(folder: Directory) -> None:
         expire_on(folder, 30)
     assert old in on_disk(folder)
     assert WARNING in preview(folder) and 'would remove' not in preview(folder)
+    accepted = preview(folder, may_lack_blobs=True)
+    assert 'would give up %s0x7\nwould remove full backup 1' % FILES in accepted
+    assert given_up(folder, state_on(30), KEEP) == FILES + '0x7'
+    assert not given_up(folder, state_on(2), KEEP)
     expire_on(folder, 30, may_lack_blobs=True)
     assert old not in on_disk(folder)
 
@@ -77,6 +82,22 @@ def test_the_advice_names_a_point_that_can_be_restored(folder: Directory, hole: 
     night(folder, 2, {7: b'pickle'}, after=0, **RESTORED)
     with pytest.raises(LeftOutBlobs, match='--at %#018x --branch 1' % tid(day)):
         expire_on(folder, 30)
+
+
+def test_a_long_list_of_blobs_is_cut(folder: Directory) -> None:
+    night(folder, 1, dict.fromkeys(range(1, 22), Blob(b'lost')))
+    night(folder, 1, dict.fromkeys(range(1, 22), b'pickle'), **RESTORED)
+    assert given_up(folder, state_on(30), KEEP).endswith('0x14 and 1 more')
+    night(folder, 2, {21: None}, **RESTORED)
+    assert given_up(folder, state_on(30), KEEP).endswith('0x13, 0x14')
+
+
+def test_no_end_is_given_up_beside_another_full_backup(folder: Directory) -> None:
+    night(folder, 1, {1: b'root'})
+    night(folder, 2, {7: Blob(b'lost')})
+    night(folder, 2, {7: b'pickle'}, **FORK)
+    night(folder, 29, {7: b'pickle'}, after=0, history=FORK['history'], branch=3, copy=3)
+    assert not given_up(folder, state_on(30), KEEP)
 
 
 def test_a_damaged_successor_hides_nothing(folder: Directory) -> None:
@@ -127,6 +148,8 @@ def test_the_end_of_a_branch_stays_too(folder: Directory) -> None:
     with pytest.raises(LeftOutBlobs, match=WARNING):
         run(folder, 30)
     assert WARNING in preview(folder) and 'would remove' not in preview(folder)
+    assert FILES + '0x7\nwould remove the end' in preview(folder, may_lack_blobs=True)
+    assert given_up(folder, state_on(30), KEEP) == FILES + '0x7'
     said: list[str] = []
     for accepts in False, True:
         expire(folder, state_on(30), KEEP, ClockGuard(folder, KEEP, True), said.append,
@@ -176,18 +199,25 @@ def test_the_ways_that_the_warning_names(cluster: Cluster, tmp_path: Path, way: 
     keep = '--keep', '1h', '--trust-clock', '-y'
     said = site.back_up(*keep, '--lost-blobs')      # that accepts other losses, not this one
     assert WARNING in said
-    assert WARNING in succeeds('--expire', site.folder, *keep)
+    refused = succeeds('--expire', site.folder, *keep)
+    assert WARNING in refused and FILES not in refused
+    assert FILES + '0x1' in succeeds('--expire', site.folder, *keep, '--lost-blobs', '-n')
     assert file.exists() and list(site.folder.glob('0001-*'))
     if way == 'repair':
+        assert 'put an intact copy of %s back' % file in said
         file.write_bytes(intact)
-        options = said.partition('and use ')[2].partition('. ')[0].split()
-        succeeds(site.folder, *options, *address(cluster), '-y')
+        conf = tmp_path / 'neo.conf'
+        conf.write_text('[DEFAULT]\ncluster = %s\nmasters = %s\n' % (cluster.name, cluster.masters))
+        words = advised(said, 'run `neobackup --restore %s -f CONF --object %#x --at %#018x'
+                        ' --branch %d`', CONF=conf)
+        succeeds(*words, '-y')
         site.back_up(*keep)
         assert site.restored()[1][2] == b'lost' * 1000
     else:
         words = advised(said, 'run `neobackup --expire BACKUP --keep PERIOD --lost-blobs`',
                         BACKUP=site.folder, PERIOD='1h')
-        succeeds(*words, *address(cluster), '--trust-clock', '-y')
+        said = succeeds(*words, *address(cluster), '--trust-clock', '-y')
+        assert 'that gives up %s0x1' % FILES in said
     assert not list(site.folder.glob('0001-*'))
 
 
@@ -223,3 +253,22 @@ def test_a_full_disk_does_not_wait_for_the_next_search(cluster: Cluster, tmp_pat
         backup.run()
         backup.make_room()
     assert not list(site.folder.glob('0001-*'))
+
+
+@pytest.mark.release
+@pytest.mark.parametrize('options', [(), ('--no-history',)], ids=['history', 'state'])
+def test_a_restore_of_a_later_backup_names_the_loss(cluster: Cluster, tmp_path: Path,
+                                                    options: tuple[str, ...]) -> None:
+    site = Site(cluster, tmp_path)
+    lose_blob(site)
+    site.truncate(0)
+    said = succeeds('--restore', site.folder, *address(cluster), *options)
+    assert 'lost: blob 0x1 of' in said
+    assert 'is restored and compared, except for the lost data of 1 blob' in said
+
+    site.storage = cluster.client(cache_size=0)
+    site.commit({}, {1: b'uploaded again'})
+    site.back_up()
+    site.truncate(0)
+    assert 'is restored and compared: ' in succeeds('--restore', site.folder, *address(cluster),
+                                                    *options)
