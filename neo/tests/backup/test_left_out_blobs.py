@@ -1,4 +1,5 @@
 """The only backup with the blobs that a restore has left out does not expire."""
+import io
 import time
 from collections.abc import Iterator
 from pathlib import Path
@@ -6,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from neo.backup.jobs.expiring import Expiry
 from neo.backup.retention.clock import ClockGuard
 from neo.backup.retention.expiry import expire
 from neo.backup.retention.left_out_blobs import check_none_left_out
@@ -15,6 +17,8 @@ from neo.backup.store.directory import Directory
 from neo.backup.store.entries import LOST, NO_DIGEST, REFERENCED, REMOVED, Entry
 from neo.backup.store.errors import LeftOutBlobs
 from neo.backup.store.file_format import Hole, Name
+from neo.cli.console import Console, Stop
+from neo.cli.progress import Progress
 from neo.cluster.ids import tid_at
 
 from ..advice import advised
@@ -38,6 +42,14 @@ def preview(folder: Directory, **options: bool) -> str:
         return '\n'.join(Preview(reader, state_on(30), KEEP, **options).lines())
 
 
+def question(folder: Directory, **options: bool) -> str:
+    asked: list[str] = []
+    console = Console('neobackup', Progress(io.StringIO()), Stop(), print, print, print,
+                      lambda cluster, loss: asked.append(loss))
+    assert Expiry(folder, KEEP, True, console, **options).guard(state_on(30))
+    return asked[0]
+
+
 def restored_without_blob(folder: Directory) -> Name:
     old = night(folder, 1, {7: Blob(b'lost'), 8: Blob(b'intact'), 9: b'plain'})
     night(folder, 1, {7: b'pickle', 8: Blob(b'intact'), 9: b'plain'}, **RESTORED)
@@ -52,7 +64,8 @@ def test_it_stays_until_the_loss_is_accepted(folder: Directory) -> None:
     assert WARNING in preview(folder) and 'would remove' not in preview(folder)
     accepted = preview(folder, may_lack_blobs=True)
     assert 'would give up %s0x7\nwould remove full backup 1' % FILES in accepted
-    assert given_up(folder, state_on(30), KEEP) == FILES + '0x7'
+    assert question(folder, may_lack_blobs=True).endswith('that gives up %s0x7' % FILES)
+    assert 'gives up' not in question(folder)
     assert not given_up(folder, state_on(2), KEEP)
     expire_on(folder, 30, may_lack_blobs=True)
     assert old not in on_disk(folder)
@@ -62,6 +75,7 @@ def test_it_stays_until_the_loss_is_accepted(folder: Directory) -> None:
 def test_it_expires_once_no_object_needs_it(folder: Directory, later: bytes | None) -> None:
     old = restored_without_blob(folder)
     night(folder, 2, {7: later}, **RESTORED)
+    assert 'gives up' not in question(folder, may_lack_blobs=True)
     expire_on(folder, 30)
     assert old not in on_disk(folder)
 
@@ -96,7 +110,8 @@ def test_no_end_is_given_up_beside_another_full_backup(folder: Directory) -> Non
     night(folder, 1, {1: b'root'})
     night(folder, 2, {7: Blob(b'lost')})
     night(folder, 2, {7: b'pickle'}, **FORK)
-    night(folder, 29, {7: b'pickle'}, after=0, history=FORK['history'], branch=3, copy=3)
+    night(folder, 29, {7: b'pickle'}, after=0, history=FORK['history'], branch=3, copy=3,
+          complete=False)
     assert not given_up(folder, state_on(30), KEEP)
 
 
@@ -127,6 +142,7 @@ def test_a_backup_that_only_names_the_content_stays(folder: Directory, kind: int
     blob: Entry = kind, 7, 0, b'', b'pickle', None, 4, digest
     old = add(folder, summary(0, tid(1), blobs=1), [begun(tid(1)), blob])
     night(folder, 1, {7: b'pickle'}, **RESTORED)
+    assert ('copy of its object in the bucket' in preview(folder)) == stays
     expire(folder, state_on(30), KEEP, ClockGuard(folder, KEEP, True), print, lambda: False)
     assert (old in on_disk(folder)) == stays
 
