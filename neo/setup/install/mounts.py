@@ -15,9 +15,13 @@ def missing_mount(directory: str, root: Path = Path('/')) -> str | None:
     system's tables are below `root`."""
     mounted = _column(root / MOUNTED, 4)
     path = Path(os.path.realpath(directory))
-    for configured in *_column(root / FSTAB, 1), *_of_units(root / UNITS):
-        point = os.path.realpath(configured)
-        if point != '/' and point not in mounted and path.is_relative_to(point):
+    configured = {os.path.realpath(point)
+                  for point in (*_column(root / FSTAB, 1), *_of_units(root / UNITS))}
+    # Only the nearest disk matters.  A spare disk above it may well be absent.
+    for point in map(str, [path, *path.parents]):
+        if point in mounted:
+            break
+        if point != '/' and point in configured:
             return point
     return None
 

@@ -124,6 +124,8 @@ def test_mount_points_are_looked_up(tmp_path: Path, monkeypatch: pytest.MonkeyPa
     assert missing('unit/main') == '%s/unit' % tmp_path
     Path(MOUNTED).write_text('36 35 8:1 / %s/a\\040b rw - ext4 /dev/d rw\n' % tmp_path)
     assert missing('link/main') is None
+    Path(MOUNTED).write_text('36 35 8:1 / %s/unit/backup rw - ext4 /dev/e rw\n' % tmp_path)
+    assert missing('unit/backup/main') is None
 
 
 def a_deployed_machine_loses_both_disks() -> None:
