@@ -11,6 +11,7 @@ from .medium.interface import FULL_DISK
 from .retention.clock import ClockGuard
 from .retention.consolidation import consolidate
 from .retention.deadline import postponement
+from .retention.expiry import may_be_held
 from .retention.merging import remove_merged, remove_old_extents, remove_spare, try_to_merge
 from .retention.old_full_backups import remove_expired, unfinished_copy
 from .retention.unused_contents import sweep
@@ -44,6 +45,8 @@ class Chores:
         self._retry_at = 0.0
         self._postponement: str | None = None   # the last warning of it
         self._held_until = 0.0                  # the next search for left-out blobs
+        self._has_new_hold = False              # that search has found some, not reported yet
+        self._is_release_reported = False
 
     @property
     def owes_full_backup(self) -> bool:
@@ -76,6 +79,7 @@ class Chores:
         yield from self._remove(self._coordination.now())
         yield from self._expire(consolidate)
         self._warn_of_deadline()
+        self._report_hold()
         if time.monotonic() >= self._retry_at and self._wants_new_copy():
             yield from self._make_full_copy(copy)
         yield from self._complete()
@@ -90,6 +94,21 @@ class Chores:
         if warning and warning != self._postponement:
             self._notify(warning)
         self._postponement = warning
+
+    def _report_hold(self) -> None:
+        """Raise or end the cluster's warning.  It is left as it is if no search has run."""
+        if self._keep is None:
+            return
+        source, medium = self._copying.source, self._directory.medium
+        with suppress(NEOStorageError):         # the next round tries again
+            if may_be_held(self._directory, self._copying.read_state(), self._keep):
+                self._is_release_reported = False
+                if self._has_new_hold:
+                    source.report_held_expiry(medium, True)
+            elif not self._is_release_reported:
+                source.report_held_expiry(medium, False)
+                self._is_release_reported = True
+            self._has_new_hold = False
 
     def _is_diverged(self) -> bool:
         has_forked = any(branch.is_diverged for branch in self._directory.branches)
@@ -269,6 +288,7 @@ class Chores:
         except LeftOutBlobs as error:
             # The search reads the whole backup, so --follow must not repeat it every minute.
             self._held_until = time.monotonic() + AFTER_FAILURE
+            self._has_new_hold = True
             self._notify(str(error))
         except LostObjects as error:
             raise ChoreFailed('%s. Until then, no old backup is removed' % error)

@@ -7,6 +7,7 @@ from ..cluster.formatting import printable
 from ..cluster.ids import time_of, utc
 from ..cluster.nodes.context import Gathering
 from ..cluster.nodes.node import Node, Peer, Refused
+from ..cluster.monitoring.health import HELD_MARK
 from ..cluster.notes.declared import (BACKUP_TIMELINE, CHECKED_BACKUPS, DIVERGED_BACKUPS,
                                       FAILED_CHECKS, Directory, Failure)
 from ..cluster.notes.layout import Declared
@@ -100,7 +101,13 @@ class Backups:
         return ', and '.join(
             'the check of the backup in %s failed at %s' % (
                 printable(failure.path)[-MAX_NAME:], utc(failure.time))
-            for failure in self._failures(FAILED_CHECKS))
+            for failure in self._failures(FAILED_CHECKS) if not failure.path.endswith(HELD_MARK))
+
+    def held(self) -> str:
+        """Return the directories in which left-out blobs hold the expiry back, or ''."""
+        return ' and '.join(sorted(
+            printable(failure.path.removesuffix(HELD_MARK))[-MAX_NAME:]
+            for failure in self._failures(FAILED_CHECKS) if failure.path.endswith(HELD_MARK)))
 
     def diverged(self) -> str:
         """Return the directories that have undecided branches, or ''."""

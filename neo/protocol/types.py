@@ -394,8 +394,8 @@ is left out, and `obsolete` says why.""",
                    last=Optional(Backup), seconds=Count, most=Count,
                    obsolete=New(Label, '', since=4))
 JobProblem = Struct('JobProblem', """A `job` that has failed or is unfinished: "backup check",
-"diverged backup", "migration", "copy" or "awaited restore".  A migration `is_in_use` if
-applications have committed since (None: unknown, or another job).""",
+"diverged backup", "backup expiry", "migration", "copy" or "awaited restore".  A migration
+`is_in_use` if applications have committed since (None: unknown, or another job).""",
                     job=Name, text=Text,
                     is_in_use=FromText(Optional(Bool), 'text', older_texts.is_in_use))
 Refusal = Struct('Refusal', """Why a running cluster admits no application that may write.""",

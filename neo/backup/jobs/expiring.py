@@ -1,13 +1,14 @@
 """Removing the points in time before the retention period, without making a backup."""
-from contextlib import closing
+from contextlib import closing, suppress
 from dataclasses import dataclass
 
 from ...cli.console import Console
+from ...client.exception import NEOStorageError
 from ...cluster.durations import period_words
 from ...cluster.ids import tid_text
 from ...history.errors import Interrupted, writing
 from ..retention.clock import ClockGuard
-from ..retention.expiry import expire, state_of_backup
+from ..retention.expiry import expire, may_be_held, state_of_backup
 from ..retention.preview import Preview, expiring, given_up
 from ..saving.appending import Copying
 from ..saving.machines import hosts_of, is_same_place
@@ -58,13 +59,23 @@ class ExpiryRequest(JobRequest):
         console.stop.listen()
         try:
             clock = ClockGuard(directory, self.keep, self.trusts_clock)
-            expire(directory, state, self.keep, clock, console.inform, console.stop,
-                   self.may_lack_blobs)
+            is_held = expire(directory, state, self.keep, clock, console.inform, console.stop,
+                             self.may_lack_blobs)
         except Interrupted:
             raise BackupError('interrupted. To resume, run the same command')
+        if is_held or not may_be_held(directory, state, self.keep):
+            self._report_hold(directory, is_held)
         oldest = min([first for branch in directory.branches for first, _ in branch.spans()],
                      default=0)
         console.show('%s keeps the points from %s' % (directory.path, tid_text(oldest)))
+
+    def _report_hold(self, directory: Directory, is_held: bool) -> None:
+        if self.connect is None:
+            return
+        with suppress(NEOStorageError):         # the expiry is done, even if the cluster is lost
+            source = self.connect()
+            with closing(source.storage):
+                source.report_held_expiry(directory.medium, is_held)
 
 
 @dataclass(frozen=True)

@@ -5,9 +5,10 @@ Rewritten and original files make a valid chain in any mix, so the work can stop
 """
 import errno
 import os
-from collections.abc import Callable, Generator, Iterable, Iterator
+from collections.abc import Callable, Collection, Generator, Iterable, Iterator
 from itertools import takewhile
 from math import inf
+from typing import NamedTuple
 
 from ...cluster.ids import tid_text
 from ...cluster.table.facts import Facts
@@ -16,7 +17,8 @@ from ..source.source import State
 from ..store.branches import Branch, by_survey
 from ..store.directory import Directory
 from ..store.entries import BLOB, STARTS, STORED_BLOB, Entry
-from ..store.file_format import Erasure, Hole, Omitted, Summary
+from ..store.errors import LeftOutBlobs
+from ..store.file_format import Erasure, Hole, Name, Omitted, Summary
 from ..store.room import free_space
 from ..store.tasks import in_thread
 from .deadline import due_erasure, latest_erasure
@@ -34,29 +36,52 @@ OF_FREE_SPACE = .5              # an erasure may write so much instead
 Group = list[Summary]           # consecutive files of one branch
 
 
+class Ends(NamedTuple):
+    """The dead ends, divided by whether left-out blobs need them."""
+    free: list[tuple[Group, Hole]]
+    held: set[Name]             # all files of the chains that lead to those blobs
+    refusals: list[LeftOutBlobs]
+
+
 def consolidate(directory: Directory, state: State, keep: float, notify: Callable[[str], None],
                 last_room: float = inf, may_lack_blobs: bool = False) -> Iterator[None]:
     """Rewrite expired files of the current backup, if that is due.  On a full disk, which has only
-    `last_room` bytes for that, it is due as soon as anything has expired.  Raises Damaged or
-    LeftOutBlobs."""
+    `last_room` bytes for that, it is due as soon as anything has expired.  Raises Damaged; or
+    LeftOutBlobs, after it has rewritten the files that those do not need."""
     current = rolling_branch(directory)
     if current is None or any(name.rewrite for name, _ in doubled(directory)):
         return
-    if ends := list(dead_ends(directory, current, state, keep)):
-        for files, hole in ends:
-            if not may_lack_blobs:
-                yield from check_end(directory, files, hole, current)
-            if (yield from _cut(directory, files, hole)):
-                notify('the end of branch %d has expired' % files[0].name.branch)
-        return
+    ends = yield from divide_ends(directory, current, state, keep, may_lack_blobs)
+    for files, hole in ends.free:
+        if (yield from _cut(directory, files, hole)):
+            notify('the end of branch %d has expired' % files[0].name.branch)
+    if not ends.free:
+        yield from _apply_packs(directory, current, state, keep, notify, last_room, ends.held)
+    if ends.refusals:
+        raise ends.refusals[0]
+
+
+def goal(directory: Directory, current: Branch, state: State, keep: float,
+         held: Collection[Name]) -> tuple[Horizon, Erasure | None]:
+    """Return the horizon and the erasure that is due, if the `held` files stay as they are."""
     horizon = find_horizon(directory, current, state, keep)
-    erasure = due_erasure(directory, current, horizon, state, keep)
+    if not held:
+        return horizon, due_erasure(directory, current, horizon, state, keep)
+    if all(file.name in held for file, _ in horizon.chain):
+        return Horizon([], Facts()), None
+    return horizon, None                # an erasure would claim that no file has such data
+
+
+def _apply_packs(directory: Directory, current: Branch, state: State, keep: float,
+                 notify: Callable[[str], None], last_room: float,
+                 held: Collection[Name]) -> Iterator[None]:
+    horizon, erasure = goal(directory, current, state, keep, held)
     is_urgent = last_room < inf and horizon.facts.whole_from > consolidated(current)
     if not (erasure or is_urgent or is_due(directory, current, horizon, state, keep)):
         return
     survey = Survey(directory, horizon)
     yield from survey.read()
-    groups, count = plan(survey, horizon, erasure, last_room), 0
+    groups, count = plan(survey, horizon, erasure, last_room, held), 0
     room = max(AT_LEAST, AT_ONCE * directory.size(survey.findings))
     if erasure:
         room = max(room, OF_FREE_SPACE * free_space(directory))
@@ -88,7 +113,7 @@ def _size_after(files: Group, survey: Survey) -> float:
 
 
 def plan(survey: Survey, horizon: Horizon, erasure: Erasure | None = None,
-         room: float = inf) -> list[Group]:
+         room: float = inf, held: Collection[Name] = ()) -> list[Group]:
     """Return the groups to rewrite, each into one file, the most rewarding first.  Those that
     exceed the `room` wait for what the others free.  The file at the horizon always comes last: its
     rewrite records that the work is done."""
@@ -98,6 +123,8 @@ def plan(survey: Survey, horizon: Horizon, erasure: Erasure | None = None,
     groups: list[Group] = []
     left = 0.0
     for file, _ in horizon.chain:
+        if file.name in held:
+            continue
         if file.name.after < min(horizon.facts.whole_from, file.name.last):
             left += findings[file.name].left
             if not groups or left > limit or groups[-1][-1].name.branch != file.name.branch:
@@ -191,6 +218,25 @@ def dead_ends(directory: Directory, current: Branch, state: State, keep: float) 
             if not any(hole.start <= start and _is_cut(files[-1], hole)
                        for hole in files[-1].holes):
                 yield files, Hole(start, max(ended.end for ended in expired) + 1, False)
+
+
+def divide_ends(directory: Directory, current: Branch, state: State, keep: float,
+                may_lack_blobs: bool) -> Generator[None, None, Ends]:
+    """This is a chore.  A hole in any file of a chain would take its points, so all are held."""
+    ends = list(dead_ends(directory, current, state, keep))
+    if may_lack_blobs:
+        return Ends(ends, set(), [])
+    chains = {branch.number: branch.chain for branch in directory.branches}
+    held: set[Name] = set()
+    refusals = []
+    for files, hole in ends:
+        try:
+            yield from check_end(directory, files, hole, current)
+        except LeftOutBlobs as error:
+            refusals.append(error)
+            held.update(file.name for file, _ in chains[files[0].name.branch])
+    free = [(files, hole) for files, hole in ends if files[0].name not in held]
+    return Ends(free, held, refusals)
 
 
 def check_end(directory: Directory, files: Group, hole: Hole, current: Branch) -> Iterator[None]:

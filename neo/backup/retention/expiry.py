@@ -9,8 +9,9 @@ from ..source.source import State
 from ..store.directory import Directory
 from ..store.errors import BackupError, Damaged, LeftOutBlobs, LostObjects
 from .clock import ClockGuard
-from .consolidation import consolidate
+from .consolidation import consolidate, dead_ends
 from .deadline import postponement
+from .horizon import rolling_branch
 from .merging import remove_merged, remove_old_extents, remove_spare, try_to_merge
 from .old_full_backups import expired_copies, remove_expired, unfinished_copy
 from .unused_contents import is_in_doubt, sweep
@@ -32,17 +33,28 @@ def state_of_backup(directory: Directory, keep: float) -> State:
     return state
 
 
+def may_be_held(directory: Directory, state: State, keep: float) -> bool:
+    """Return whether anything is left that left-out blobs could hold.  This reads no file."""
+    if expired_copies(directory, state, keep):
+        return True
+    current = rolling_branch(directory)
+    return current is not None and any(dead_ends(directory, current, state, keep))
+
+
 def expire(directory: Directory, state: State, keep: float, clock: ClockGuard,
            notify: Callable[[str], None], stop: Callable[[], bool],
-           may_lack_blobs: bool = False) -> None:
-    """Work within `directory.expiring`.  Raises Interrupted or BackupError."""
+           may_lack_blobs: bool = False) -> bool:
+    """Work within `directory.expiring`, and return whether left-out blobs have held anything.
+    Raises Interrupted or BackupError."""
     if not directory.may_remove:
         raise BackupError('nothing expires: these credentials cannot delete in %s' % directory.path)
     branches = directory.branches
     in_dispute = _in_dispute(directory)
     decision = directory.decisions.latest
+    refusals: list[LeftOutBlobs] = []
+    chores = _chores(directory, state, keep, clock, notify, may_lack_blobs, refusals)
     try:
-        with closing(_chores(directory, state, keep, clock, notify, may_lack_blobs)) as steps:
+        with closing(chores) as steps:
             for _ in steps:
                 if stop():
                     raise Interrupted
@@ -69,6 +81,7 @@ def expire(directory: Directory, state: State, keep: float, clock: ClockGuard,
     directory.medium.coordination.confirm()
     if is_in_doubt(directory):
         raise BackupError('a file is damaged or missing, so no blob was removed. Run --check')
+    return bool(refusals)
 
 
 def _in_dispute(directory: Directory) -> list[int]:
@@ -76,7 +89,8 @@ def _in_dispute(directory: Directory) -> list[int]:
 
 
 def _chores(directory: Directory, state: State, keep: float, clock: ClockGuard,
-            notify: Callable[[str], None], may_lack_blobs: bool) -> Generator[None, None, None]:
+            notify: Callable[[str], None], may_lack_blobs: bool,
+            refusals: list[LeftOutBlobs]) -> Generator[None, None, None]:
     now, warn = directory.medium.coordination.now(), directory.medium.coordination.notify
     if directory.current is not None:
         directory.contents.remove_notes(directory.branches[-1].last)
@@ -90,6 +104,7 @@ def _chores(directory: Directory, state: State, keep: float, clock: ClockGuard,
         try:
             yield from remove_expired(directory, state, keep, notify, may_lack_blobs)
         except LeftOutBlobs as error:
+            refusals.append(error)
             warn(str(error))
     yield from sweep(directory, notify)
     if unfinished := unfinished_copy(directory):
@@ -99,6 +114,7 @@ def _chores(directory: Directory, state: State, keep: float, clock: ClockGuard,
         try:
             yield from consolidate(directory, state, keep, notify, may_lack_blobs=may_lack_blobs)
         except LeftOutBlobs as error:
+            refusals.append(error)
             warn(str(error))
     if warning := postponement(directory, state, keep, doubts_clock=not may_expire):
         warn(warning)

@@ -79,10 +79,11 @@ def _advice(directory: Directory, number: int, blob: IndexedBlob, branch: Branch
     tid = blob.tid
     # The blob's own transaction is no point in time if it was backed up after a pack.
     point = min([max(first, tid) for first, last in branch.spans() if last >= tid], default=tid)
+    path = shlex.quote(str(directory.path))
     return ('branch %d does not expire: a restore has left %s without a file, and later backups'
             ' lack the files too. To recover blob %#x, put an intact copy of %s back, and run'
             ' `neobackup --restore %s -f CONF --object %#x --at %#018x --branch %d`.'
             ' To let the branch expire instead, run'
-            ' `neobackup --expire BACKUP --keep PERIOD --lost-blobs`'
+            ' `neobackup --expire %s -f CONF --keep PERIOD --lost-blobs`'
             % (branch.number, count(number, 'blob'), blob.oid, file,
-               shlex.quote(str(directory.path)), blob.oid, point, branch.number))
+               path, blob.oid, point, branch.number, path))

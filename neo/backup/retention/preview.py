@@ -13,7 +13,7 @@ from ..store.entries import STORED_BLOB, Entry
 from ..store.errors import Damaged, LeftOutBlobs
 from ..store.file_format import Name, Summary
 from ..verifying.losses import check_no_loss
-from .consolidation import before, check_end, dead_ends, plan
+from .consolidation import Ends, before, check_end, dead_ends, divide_ends, goal, plan
 from .deadline import confirmation, due_erasure, postponement
 from .horizon import (age, consolidated, facts_of, find_horizon, is_due, longest_wait, newly_packed,
                       rolling_branch, without_rejected_copies)
@@ -141,22 +141,22 @@ class Preview:
         directory, state, keep = self._directory, self._state, self._keep
         if warning := postponement(directory, state, keep):
             yield warning
-        for files, hole in dead_ends(directory, current, state, keep):
-            if refusal := _refusal(check_end(directory, files, hole, current)):
-                yield self._about(refusal)
-                if not self._may_lack_blobs:
-                    return
+        ends = self._ends(current, may_lack_blobs=False)
+        yield from map(self._about, ends.refusals)
+        if self._may_lack_blobs:
+            ends = self._ends(current, may_lack_blobs=True)
+        for files, hole in ends.free:
             self._replace(files, before(hole, directory.file_entries(files[0].name)))
             if files[0].name.after + 1 < hole.start:
                 self._written += directory.size([files[0].name])
             yield 'would remove the end of branch %d, from %s' % (
                 files[0].name.branch, tid_text(hole.start))
-        horizon, done = find_horizon(directory, current, state, keep), consolidated(current)
-        erasure = due_erasure(directory, current, horizon, state, keep)
+        horizon, erasure = goal(directory, current, state, keep, ends.held)
+        done = consolidated(current)
         if erasure or is_due(directory, current, horizon, state, keep):
             survey = Survey(directory, horizon)
             deque(survey.read(), 0)
-            for files in plan(survey, horizon, erasure):
+            for files in plan(survey, horizon, erasure, held=ends.held):
                 if self._gone.isdisjoint(file.name for file in files):
                     self._written += sum(survey.findings[file.name].left for file in files)
                     entries = (entry for file in files for entry in survey.remaining(file))
@@ -173,6 +173,15 @@ class Preview:
                 tid_text(point), self._date(left), self._date(left + longest_wait(keep)))
         yield '%s until the cluster has been packed' % (
             'later points stay' if done else 'nothing expires')
+
+    def _ends(self, current: Branch, may_lack_blobs: bool) -> Ends:
+        steps = divide_ends(self._directory, current, self._state, self._keep, may_lack_blobs)
+        while True:
+            try:
+                next(steps)
+            except StopIteration as end:
+                ends: Ends = end.value
+                return ends
 
     def _about(self, refusal: LeftOutBlobs) -> str:
         if self._may_lack_blobs:

@@ -19,6 +19,7 @@ from ...client.packing.index import every_copy
 from ...client.Storage import Storage
 from ...cluster.formatting import printable
 from ...cluster.ids import without_chunks
+from ...cluster.monitoring.health import held_label
 from ...cluster.table.blob_settings import forgotten_buckets, live_buckets
 from ...cluster.table.cluster_version import is_finalized
 from ...cluster.table.facts import Facts
@@ -156,6 +157,12 @@ class BackupClient:
     def report_divergence(self, medium: Medium, is_undecided: bool) -> None:
         """Raise or end the alert.  A primary older than NEO 2.5 raises RequestRefused."""
         self._cluster.ask(ReportDivergence(_label(medium), is_undecided))
+
+    def report_held_expiry(self, medium: Medium, is_held: bool) -> None:
+        """Raise or end the alert.  It is a check under a label of its own, which older primaries
+        show too.  With `is_missing`, they do not record a label that has never failed."""
+        label = held_label(_label(medium))
+        self._cluster.ask(ReportBackupCheck(label, not is_held, not is_held))
 
     def has_transactions(self, after: int, upto: int) -> bool:
         return any(self._cluster.scan(SalvagedTransactions(upto + 1), after + 1))

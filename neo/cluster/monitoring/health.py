@@ -3,6 +3,7 @@ from collections.abc import Collection
 from itertools import groupby
 
 from ...protocol.limits import FOLLOWER_LAG
+from ...protocol.limits import MAX_NAME
 from ...protocol.packets import DescribeCluster
 from ...protocol.types import (ClusterState, NodeInfo, NodeKind, NodeState, Problem, Reach, Rebuild,
                                Severity)
@@ -24,6 +25,9 @@ MIGRATION_IN_USE = ('a migration did not finish, and applications have committed
 BACKUP_CHECK, MIGRATION, COPY = 'backup check', 'migration', 'copy'       # jobs
 DIVERGED = 'diverged backup'            # a job too
 AWAITED_RESTORE = 'awaited restore'     # and another
+HELD_EXPIRY = 'backup expiry'           # likewise
+# After the directory in a failed check.  NEO 2.8 shows it as it is, and notes store it.
+HELD_MARK = ' (only its expiry, which left-out blobs hold back: see the log of the backup)'
 WHY_DIVERGED = 'the cluster was emptied, cloned, force-started, or started from old disks'
 NEEDS_RESTORE = 'A cluster with the wrong data also needs a restore: no decision changes its data'
 DECIDE = ('Stop the backup job of any clone. If the cluster has the wrong data, restore the right'
@@ -190,6 +194,11 @@ def _has_reserve_with(description: DescribeCluster.Answer, ids: Collection[str])
     return all(sum(id in ids or id in table.readable[partition] and id in running
                    and not is_damaged(running[id], partition) for id in cells) > 1
                for partition, cells in enumerate(table.rows))
+
+
+def held_label(directory: str) -> str:
+    """Return the name under which a backup reports that its expiry is held."""
+    return (directory + HELD_MARK)[-MAX_NAME:]
 
 
 def is_restoring(description: DescribeCluster.Answer) -> bool:

@@ -10,8 +10,9 @@ from ...cluster.balancing import balance
 from ...cluster.balancing.change_text import moves_text
 from ...cluster.formatting import rows_text
 from ...cluster.ids import node_order
-from ...cluster.monitoring.health import (AWAITED_RESTORE, BACKUP_CHECK, COPY, DIVERGED, MIGRATING,
-                                          MIGRATION, MIGRATION_IN_USE, UNFINISHED, WHY_DIVERGED)
+from ...cluster.monitoring.health import (AWAITED_RESTORE, BACKUP_CHECK, COPY, DIVERGED,
+                                          HELD_EXPIRY, MIGRATING, MIGRATION, MIGRATION_IN_USE,
+                                          UNFINISHED, WHY_DIVERGED)
 from ...cluster.nodes.context import Gathering
 from ...cluster.nodes.node import Node, Peer, Refused, handles, refused
 from ...cluster.table.incomplete import ACCEPT, incomplete_text
@@ -117,6 +118,10 @@ def job_problems(backups: Backups, imports: Imports, last_tid: int | None,
             break
     if failure := backups.failed_check():
         found.append(JobProblem(BACKUP_CHECK, failure))
+    if directories := backups.held():
+        found.append(JobProblem(HELD_EXPIRY, 'expired files stay in %s, because only they know the'
+                                ' blobs that a restore has left out. The log of the backup says'
+                                ' how to recover those, or to give them up' % directories))
     if directories := backups.diverged():
         found.append(JobProblem(DIVERGED, 'the backup in %s has diverged, or is unconfirmed, so a'
                                 ' restore may return other data: %s. First restore this cluster if'

@@ -9,8 +9,10 @@ import pytest
 
 from neo.backup.jobs.expiring import Expiry
 from neo.backup.retention.clock import ClockGuard
-from neo.backup.retention.expiry import expire
+from neo.backup.retention.deadline import confirmation
+from neo.backup.retention.expiry import expire, may_be_held
 from neo.backup.retention.left_out_blobs import check_none_left_out
+from neo.backup.retention.merging import LONG_GRACE, remove_merged
 from neo.backup.retention.old_full_backups import remove_expired
 from neo.backup.retention.preview import Preview, given_up
 from neo.backup.store.directory import Directory
@@ -20,12 +22,13 @@ from neo.backup.store.file_format import Hole, Name
 from neo.cli.console import Console, Stop
 from neo.cli.progress import Progress
 from neo.cluster.ids import tid_at
+from neo.cluster.monitoring.health import HELD_EXPIRY
 
 from ..advice import advised
 from ..daemons import Cluster
-from .handmade import add, begun, on_disk, path_of, summary
+from .handmade import add, begun, entries_of, on_disk, path_of, summary
 from .installation import damage
-from .nights import FORK, KEEP, SECOND, Blob, lose, night, run, state_on, tid
+from .nights import FORK, KEEP, SECOND, Blob, lose, night, objects, run, state_on, tid
 from .sites import Site, address, succeeds
 
 RESTORED: dict[str, Any] = dict(history=b'restored', **SECOND)
@@ -174,12 +177,74 @@ def test_the_end_of_a_branch_stays_too(folder: Directory) -> None:
         assert accepts or end in folder.intact
 
 
+def settle(folder: Directory, may_lack_blobs: bool = False) -> bool:
+    """Expire until nothing changes, and return whether left-out blobs hold anything."""
+    while True:
+        names = set(folder.intact)
+        is_held = expire(folder, state_on(30), KEEP, ClockGuard(folder, KEEP, True), print,
+                         lambda: False, may_lack_blobs)
+        list(remove_merged(folder, time.time() + LONG_GRACE + 1))
+        if names == set(folder.intact):
+            return is_held
+
+
+def test_the_rest_expires_beside_a_held_end(folder: Directory) -> None:
+    shared = night(folder, 1, {1: 9000, 2: b'deleted later'})
+    end = night(folder, 2, {7: Blob(b'lost')})
+    night(folder, 2, {7: b'pickle'}, **FORK)
+    packed = night(folder, 3, {1: 9000, 2: None}, **{**FORK, 'after': 2})
+    night(folder, 4, {1: b'later'}, **{**FORK, 'after': 3})
+    night(folder, 5, {3: b'last'}, packed=4, **{**FORK, 'after': 4})
+    latest, spans = objects(folder), folder.branches[0].spans()
+    old = list(entries_of(folder, folder.branches[0].chain, tid(2)))
+    assert WARNING in preview(folder) and 'would remove the points' in preview(folder)
+
+    assert settle(folder) and may_be_held(folder, state_on(30), KEEP)
+    assert packed not in on_disk(folder) and {shared, end} <= set(on_disk(folder))
+    assert folder.size(folder.branches[1].names) < 9000
+    assert objects(folder) == latest
+    assert list(entries_of(folder, folder.branches[0].chain, tid(2))) == old
+    assert folder.branches[0].spans() == spans
+    assert confirmation(folder) is None
+
+    assert not settle(folder, may_lack_blobs=True)
+    assert not may_be_held(folder, state_on(30), KEEP)
+    assert folder.size(folder.intact) < 9000 and objects(folder) == latest
+    assert confirmation(folder)
+
+
+def test_a_pack_before_the_fork_leaves_a_held_chain_alone(folder: Directory) -> None:
+    night(folder, 1, {1: 9000})
+    night(folder, 2, {1: b'root'})
+    night(folder, 3, {2: b'packed'}, packed=2)
+    night(folder, 4, {7: Blob(b'lost')}, packed=2)
+    night(folder, 4, {7: b'pickle'}, packed=4, **{**FORK, 'after': 3, 'fork': tid(3)})
+    names = set(folder.intact)
+    assert settle(folder)
+    assert set(folder.intact) == names
+
+
+def test_only_the_ends_that_lead_to_the_blob_stay(folder: Directory) -> None:
+    night(folder, 1, {1: b'root'})
+    parent = night(folder, 2, {2: b'second'})
+    held = night(folder, 3, {7: Blob(b'lost')}, **{**FORK, 'after': 2, 'fork': tid(2)})
+    other = night(folder, 2, {3: b'abandoned'}, **{**FORK, 'branch': 3, 'history': b'third'})
+    night(folder, 3, {7: b'pickle'}, **{**FORK, 'branch': 4, 'history': b'fourth'})
+    assert settle(folder)
+    assert {parent, held} <= set(on_disk(folder)) and other not in on_disk(folder)
+    assert folder.branches[1].latest() == tid(3)
+
+
 # -- with a cluster -------------------------------------------------------------------------------
 @pytest.fixture
 def cluster() -> Iterator[Cluster]:
     with Cluster(admin=True) as running:
         running.wait_running()
         yield running
+
+
+def problems(cluster: Cluster) -> dict[str, str]:
+    return {job.job: job.text for job in cluster.describe().jobs}
 
 
 def lose_blob(site: Site) -> tuple[Path, bytes]:
@@ -219,22 +284,38 @@ def test_the_ways_that_the_warning_names(cluster: Cluster, tmp_path: Path, way: 
     assert WARNING in refused and FILES not in refused
     assert FILES + '0x1' in succeeds('--expire', site.folder, *keep, '--lost-blobs', '-n')
     assert file.exists() and list(site.folder.glob('0001-*'))
+    conf = tmp_path / 'neo.conf'
+    conf.write_text('[DEFAULT]\ncluster = %s\nmasters = %s\n' % (cluster.name, cluster.masters))
+    assert 'stay in %s, because' % site.folder in problems(cluster)[HELD_EXPIRY]
     if way == 'repair':
         assert 'put an intact copy of %s back' % file in said
         file.write_bytes(intact)
-        conf = tmp_path / 'neo.conf'
-        conf.write_text('[DEFAULT]\ncluster = %s\nmasters = %s\n' % (cluster.name, cluster.masters))
+        succeeds('--check', site.folder, *address(cluster))
+        assert list(problems(cluster)) == [HELD_EXPIRY]         # a check does not end it
         words = advised(said, 'run `neobackup --restore %s -f CONF --object %#x --at %#018x'
                         ' --branch %d`', CONF=conf)
         succeeds(*words, '-y')
         site.back_up(*keep)
         assert site.restored()[1][2] == b'lost' * 1000
     else:
-        words = advised(said, 'run `neobackup --expire BACKUP --keep PERIOD --lost-blobs`',
-                        BACKUP=site.folder, PERIOD='1h')
-        said = succeeds(*words, *address(cluster), '--trust-clock', '-y')
+        words = advised(said, 'run `neobackup --expire %s -f CONF --keep PERIOD --lost-blobs`',
+                        CONF=conf, PERIOD='1h')
+        said = succeeds(*words, '--trust-clock', '-y')
         assert 'that gives up %s0x1' % FILES in said
     assert not list(site.folder.glob('0001-*'))
+    assert not problems(cluster)
+
+
+@pytest.mark.release
+def test_a_separate_expiry_warns_the_cluster(cluster: Cluster, tmp_path: Path) -> None:
+    site = Site(cluster, tmp_path)
+    lose_blob(site)
+    aged_by_two_hours(site)
+    site.commit({0: b'later'})
+    site.back_up()
+    succeeds('--expire', site.folder, *address(cluster), '--keep', '1h', '--trust-clock', '-y')
+    site.back_up()
+    assert list(problems(cluster)) == [HELD_EXPIRY]
 
 
 @pytest.mark.release

@@ -5,6 +5,7 @@ from dataclasses import replace
 
 import pytest
 from ZODB import DB
+from ZODB.blob import Blob
 from ZODB.FileStorage import FileStorage
 
 from ...backup.access import Access
@@ -15,6 +16,7 @@ from ...restoring.generations import Generations
 from ...server.manual_jobs import run_in_pause, server_backup
 from ..advice import advised
 from ..backup.handmade import fetch
+from ..backup.sites import succeeds
 from ..backup.watched import console_for
 from ..buckets import new_prefix
 from ..daemons import wait_for
@@ -182,3 +184,35 @@ def test_an_off_site_copy_is_fetched_after_the_deploy(new_server, backup, tmp_pa
     assert names_in(server, replaced) == 'empty'
     assert names_in(server, backup) == 'later production'
     assert (backup / 'site.pg_dump').exists()
+
+
+@pytest.mark.release
+def test_the_advice_for_left_out_blobs_works_beside_the_server(new_server, backup):
+    server = new_server('site', BACKUP=backup).start()
+    server.edit('page')
+    with closing(server.storage()) as storage:
+        first = '0x' + storage.lastTransaction().hex()
+    with closing(DB(server.storage(blob_dir=str(backup.parent / 'blobs')))) as database:
+        with database.transaction() as connection:
+            connection.root()['photo'] = Blob(b'lost' * 1000)
+        last = '0x' + database.lastTransaction().hex()
+    server.wait_backup()
+    restore = 'restore', '--in-place', '-y'
+    server.ctl(*restore, '--at', first)
+    file, = [path for path in backup.glob('blobs/*/*') if path.stat().st_size == 4000]
+    file.write_bytes(b'x' * 4000)
+    server.ctl(*restore, '--lost-blobs', '--at', last, '--branch', 1)
+    server.ctl('resume', '-y')
+
+    def expire():
+        server.edit('later')
+        server.wait_backup()
+        said = server.run('neobackup', backup, '--keep', '1s', '--trust-clock', '-y')
+        return 'does not expire' in said and said
+    said = wait_for(expire, 'the end of the branch is due')
+
+    # As in a shell without the variables of the server.
+    words = advised(said, 'run `neobackup --expire %s -f CONF --keep PERIOD --lost-blobs`',
+                    CONF=server.directory / 'neoserver.conf', PERIOD='1s')
+    assert 'that gives up' in succeeds(*words, '--trust-clock', '-y')
+    assert 'does not expire' not in server.run('neobackup', backup, '--keep', '1s', '-n')

@@ -10,6 +10,7 @@ from typing import NamedTuple
 from ....cluster.formatting import printable
 from ....cluster.ids import LAST_BACKUP, standby_key
 from ....cluster.nodes.node import refused
+from ....cluster.monitoring.health import held_label
 from ....cluster.notes.declared import (DIRECTORIES, HOLDER_DETAILS, ONE_OFF_DIRECTORIES,
                                         RELEASED_BACKUP, STANDBYS, Holder, HolderDetails,
                                         ReleasedBackup)
@@ -205,6 +206,7 @@ class Registry:
         # Checks are reported by path, which another host may use too.
         if entry.path not in [other.path for other in self.of_kind(BACKUP)]:
             self._backups.checked(entry.path, passed=True)
+            self._backups.checked(held_label(entry.path), passed=True)
             self._backups.set_found(entry.path, False)
             self._backups.set_diverged(entry.path, is_undecided=False)
 
