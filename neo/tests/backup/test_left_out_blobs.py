@@ -9,6 +9,7 @@ import pytest
 
 from neo.backup.jobs.expiring import Expiry
 from neo.backup.retention.clock import ClockGuard
+from neo.backup.retention.consolidation import consolidate
 from neo.backup.retention.deadline import confirmation
 from neo.backup.retention.expiry import expire, may_be_held
 from neo.backup.retention.left_out_blobs import check_none_left_out
@@ -63,7 +64,8 @@ def test_it_stays_until_the_loss_is_accepted(folder: Directory) -> None:
     old = restored_without_blob(folder)
     with pytest.raises(LeftOutBlobs, match=WARNING + '.*--object 0x7 --at %#018x' % tid(1)):
         expire_on(folder, 30)
-    assert old in on_disk(folder)
+    assert old in on_disk(folder) and may_be_held(folder, state_on(30), KEEP)
+    assert not may_be_held(folder, state_on(2), KEEP)
     assert WARNING in preview(folder) and 'would remove' not in preview(folder)
     accepted = preview(folder, may_lack_blobs=True)
     assert 'would give up %s0x7\nwould remove full backup 1' % FILES in accepted
@@ -146,7 +148,7 @@ def test_a_backup_that_only_names_the_content_stays(folder: Directory, kind: int
     old = add(folder, summary(0, tid(1), blobs=1), [begun(tid(1)), blob])
     night(folder, 1, {7: b'pickle'}, **RESTORED)
     assert ('copy of its object in the bucket' in preview(folder)) == stays
-    expire(folder, state_on(30), KEEP, ClockGuard(folder, KEEP, True), print, lambda: False)
+    assert settle(folder) == stays
     assert (old in on_disk(folder)) == stays
 
 
@@ -207,7 +209,10 @@ def test_the_rest_expires_beside_a_held_end(folder: Directory) -> None:
     assert folder.branches[0].spans() == spans
     assert confirmation(folder) is None
 
-    assert not settle(folder, may_lack_blobs=True)
+    said: list[str] = []
+    list(consolidate(folder, state_on(30), KEEP, said.append, may_lack_blobs=True))
+    assert said == ['the end of branch 1 has expired']  # what it replaces is removed first
+    assert not settle(folder)
     assert not may_be_held(folder, state_on(30), KEEP)
     assert folder.size(folder.intact) < 9000 and objects(folder) == latest
     assert confirmation(folder)

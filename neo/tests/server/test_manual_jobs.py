@@ -20,7 +20,9 @@ from ..backup.sites import succeeds
 from ..backup.watched import console_for
 from ..buckets import new_prefix
 from ..daemons import wait_for
+from ..forkserver import ROOT
 from .servers import make_silent
+from .test_clock_step import CLOCK
 
 
 def is_paused(server):
@@ -187,9 +189,13 @@ def test_an_off_site_copy_is_fetched_after_the_deploy(new_server, backup, tmp_pa
 
 
 @pytest.mark.release
-def test_the_advice_for_left_out_blobs_works_beside_the_server(new_server, backup):
-    server = new_server('site', BACKUP=backup).start()
-    server.edit('page')
+def test_the_advice_for_left_out_blobs_works_beside_the_server(new_server, backup, tmp_path):
+    earlier = tmp_path / 'earlier'
+    earlier.touch()
+    (tmp_path / 'sitecustomize.py').write_text(CLOCK % (-7200, str(earlier)))
+    server = new_server('site', BACKUP=backup, KEEP='1h')
+    server.wrapper = ['env', 'PYTHONPATH=%s:%s' % (tmp_path, ROOT)]
+    server.start().edit('page')
     with closing(server.storage()) as storage:
         first = '0x' + storage.lastTransaction().hex()
     with closing(DB(server.storage(blob_dir=str(backup.parent / 'blobs')))) as database:
@@ -203,16 +209,15 @@ def test_the_advice_for_left_out_blobs_works_beside_the_server(new_server, backu
     file.write_bytes(b'x' * 4000)
     server.ctl(*restore, '--lost-blobs', '--at', last, '--branch', 1)
     server.ctl('resume', '-y')
+    server.edit('restored')
+    server.wait_backup()
+    server.stop()
 
-    def expire():
-        server.edit('later')
-        server.wait_backup()
-        said = server.run('neobackup', backup, '--keep', '1s', '--trust-clock', '-y')
-        return 'does not expire' in said and said
-    said = wait_for(expire, 'the end of the branch is due')
-
-    # As in a shell without the variables of the server.
+    earlier.unlink()
+    server.start().edit('later')
+    said = server.run('neobackup', backup, '--keep', '1h', '--trust-clock', '-y')
+    server.wait_status('expired files stay in %s' % backup)
     words = advised(said, 'run `neobackup --expire %s -f CONF --keep PERIOD --lost-blobs`',
-                    CONF=server.directory / 'neoserver.conf', PERIOD='1s')
-    assert 'that gives up' in succeeds(*words, '--trust-clock', '-y')
-    assert 'does not expire' not in server.run('neobackup', backup, '--keep', '1s', '-n')
+                    CONF=server.directory / 'neoserver.conf', PERIOD='1h')
+    assert 'that gives up' in succeeds(*words, '-y')    # without the variables of the server
+    server.wait_status('OK')
