@@ -319,7 +319,12 @@ def test_a_separate_expiry_warns_the_cluster(cluster: Cluster, tmp_path: Path) -
     site.commit({0: b'later'})
     site.back_up()
     succeeds('--expire', site.folder, *address(cluster), '--keep', '1h', '--trust-clock', '-y')
+    # Runs that do not search leave the warning alone.
     site.back_up()
+    (site.folder / 'clock').unlink()
+    assert 'the clock may be wrong' in succeeds('--expire', site.folder, *address(cluster),
+                                                '--keep', '1h', '-y')
+    assert 'the clock may be wrong' in site.back_up('--keep', '1h', '-y')
     assert list(problems(cluster)) == [HELD_EXPIRY]
 
 
