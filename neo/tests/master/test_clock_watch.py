@@ -155,13 +155,14 @@ def test_the_next_term_continues_a_gap_only_if_it_has_the_same_one() -> None:
 
 
 @pytest.mark.parametrize('step, lasts, restarts_with, is_kept', [
-    (-30 * DAY, 6, 0, False),
+    (-HOUR, 6, 0, False),
     (-30 * DAY, 6, -30 * DAY, True),
     (-30 * DAY, 6, -4, True),           # the new clock is before the last tid
-    (-30 * DAY, LASTING + 5, 0, True),
+    (-HOUR, LASTING + 5, 0, True),
+    (-30 * DAY, LASTING + 5, 0, False),
     (-60, 6, 0, True),                  # the restart may have taken that long
 ])
-def test_a_reboot_can_correct_a_brief_jump_back(
+def test_a_reboot_can_correct_a_jump_back(
         step: int, lasts: int, restarts_with: int, is_kept: bool) -> None:
     site = Site()
     site.set_clock(step, lasts)

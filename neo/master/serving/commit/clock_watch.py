@@ -5,7 +5,7 @@ from ....cluster.clock_gaps import difference
 from ....cluster.ids import tid_at, time_of
 from ....cluster.monitoring.problems import CLOCK
 from ....cluster.nodes.node import Node, Peer
-from ....cluster.nodes.system_clock import LASTING, NOISE
+from ....cluster.nodes.system_clock import LARGEST, LASTING, NOISE
 from ....cluster.notes.declared import CLOCK_GAPS, NotedGap
 from ....protocol.limits import CLOCK_GAP, MAX_CLOCK_GAPS
 from ....protocol.packets import TellVitals
@@ -62,7 +62,7 @@ class ClockWatch:
         is_outvoted = self._do_storages_agree_with_tids(system)
         self._warn(behind, is_outvoted)
         if self._is_first_look:
-            if not self._has_brief_jump_back_ended(system):
+            if not self._has_wrong_jump_back_ended(system):
                 self._close_unless(behind, self._inherited_end)
         elif has_followed or behind:
             self._close_unless(behind, end)
@@ -112,14 +112,16 @@ class ClockWatch:
     def _put(self, gaps: list[ClockGap]) -> None:
         self._notes.put(CLOCK_GAPS, *[NotedGap(*gap) for gap in gaps[-MAX_CLOCK_GAPS:]])
 
-    def _has_brief_jump_back_ended(self, system: float) -> bool:
+    def _has_wrong_jump_back_ended(self, system: float) -> bool:
         """Return whether the inherited gap is a wrong jump that a reboot has corrected.  After a
         real step back of that size, the clock would still be before the last tid."""
         gaps = self._noted()
         if not gaps or gaps[-1].ahead <= LASTING:
             return False
         end = time_of(self._inherited_end)
-        return bool(end - time_of(gaps[-1].first) < LASTING and end < system)
+        was_brief = end - time_of(gaps[-1].first) < LASTING
+        # A downtime could explain the clock too, but hardly one of days.
+        return bool(end < system and (was_brief or gaps[-1].ahead > LARGEST))
 
     def _close_unless(self, behind: int, end: int) -> None:
         """Close the open gap at `end`, unless tids are still about so far behind."""
