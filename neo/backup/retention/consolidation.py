@@ -53,7 +53,7 @@ def consolidate(directory: Directory, state: State, keep: float, notify: Callabl
         return
     ends = yield from divide_ends(directory, current, state, keep, may_lack_blobs)
     for files, hole in ends.free:
-        if (yield from _cut(directory, files, hole)):
+        if (yield from _cut(directory, current, files, hole)):
             notify('the end of branch %d has expired' % files[0].name.branch)
     if not ends.free:
         yield from _apply_packs(directory, current, state, keep, notify, last_room, ends.held)
@@ -206,9 +206,17 @@ def dead_ends(directory: Directory, current: Branch, state: State, keep: float) 
     """Yield the files of each expired branch that go beyond what later branches continue from, and
     the hole that takes the place of that part."""
     expired = expired_branches(directory, current, state, keep)
+    if not _is_need_unknown(directory, expired):
+        yield from _ends_of(directory, expired)
+
+
+def _is_need_unknown(directory: Directory, expired: list[Branch]) -> bool:
+    """The chain of a damaged branch does not show all that it needs."""
+    return any(branch.problem for branch in directory.branches if branch not in expired)
+
+
+def _ends_of(directory: Directory, expired: list[Branch]) -> Iterator[tuple[Group, Hole]]:
     others = [branch for branch in directory.branches if branch not in expired]
-    if any(branch.problem for branch in others):
-        return                          # its chain does not show all that it needs
     for branch in expired:
         needed = max([last for other in others for file, last in other.chain
                       if file.name.branch == branch.number], default=0)
@@ -228,6 +236,12 @@ def divide_ends(directory: Directory, current: Branch, state: State, keep: float
         return Ends(ends, set(), [])
     chains = {branch.number: branch.chain for branch in directory.branches}
     held: set[Name] = set()
+    expired = expired_branches(directory, current, state, keep)
+    if _is_need_unknown(directory, expired):
+        # No end can be cut, so a search would be repeated in every round.
+        for files, _ in _ends_of(directory, expired):
+            if any(file.blobs for file in files):
+                held.update(file.name for file, _ in chains[files[0].name.branch])
     refusals = []
     for files, hole in ends:
         try:
@@ -252,13 +266,14 @@ def before(hole: Hole, entries: Iterable[Entry]) -> Iterator[Entry]:
     return takewhile(lambda entry: entry[0] not in STARTS or entry[1] < hole.start, entries)
 
 
-def _cut(directory: Directory, files: Group, hole: Hole) -> Generator[None, None, bool]:
+def _cut(directory: Directory, current: Branch, files: Group,
+         hole: Hole) -> Generator[None, None, bool]:
     first = files[0]
     earlier = [other for other in first.holes if other.start < hole.start]
     losses = tuple([loss for loss in first.losses if loss.tid < hole.start])
     summary = first._replace(holes=(*earlier, hole), losses=losses,
                              omitted=first.omitted._replace(records=_omitted(files)))
-    return _write(directory, without_rejected_copies(directory)[-1].number, summary, files,
+    return _write(directory, current.number, summary, files,
                   before(hole, directory.file_entries(first.name)))
 
 

@@ -17,7 +17,7 @@ from neo.backup.retention.merging import LONG_GRACE, remove_merged
 from neo.backup.retention.old_full_backups import remove_expired
 from neo.backup.retention.preview import Preview, given_up
 from neo.backup.store.directory import Directory
-from neo.backup.store.entries import LOST, NO_DIGEST, REFERENCED, REMOVED, Entry
+from neo.backup.store.entries import BLOB, LOST, NO_DIGEST, REFERENCED, REMOVED, Entry
 from neo.backup.store.errors import LeftOutBlobs
 from neo.backup.store.file_format import Hole, Name
 from neo.cli.console import Console, Stop
@@ -238,6 +238,36 @@ def test_only_the_ends_that_lead_to_the_blob_stay(folder: Directory) -> None:
     assert settle(folder)
     assert {parent, held} <= set(on_disk(folder)) and other not in on_disk(folder)
     assert folder.branches[1].latest() == tid(3)
+
+
+def test_an_end_stays_if_it_is_continued_during_the_search(folder: Directory) -> None:
+    night(folder, 1, {1: b'root'})
+    night(folder, 2, {7: Blob(b'abandoned')})
+    night(folder, 3, {2: b'later'}, **FORK)
+    steps = consolidate(folder, state_on(30), KEEP, print)
+    next(steps)
+    night(folder, 29, {3: b'restored'}, after=2, branch=3, parent=1, fork=tid(2), history=b'third')
+    list(steps)
+    list(remove_merged(folder, time.time() + LONG_GRACE + 1))
+    assert (BLOB, 7, b'pickle', None) in entries_of(folder, folder.branches[-1].chain, tid(29))
+    assert folder.branches[-1].latest() == tid(29)
+
+
+@pytest.mark.parametrize('data', [Blob(b'lost'), b'pickle'], ids=['blob', 'plain'])
+def test_a_damaged_branch_does_not_release_a_held_chain(folder: Directory, data: bytes) -> None:
+    night(folder, 1, {1: 9000})
+    night(folder, 2, {7: data})
+    night(folder, 2, {7: b'pickle'}, **FORK)
+    night(folder, 3, {1: b'later'}, **{**FORK, 'after': 2})
+    night(folder, 4, {2: b'packed'}, packed=3, **{**FORK, 'after': 3})
+    abandoned = night(folder, 28, {3: b'abandoned'}, packed=3, **{**FORK, 'after': 4})
+    night(folder, 29, {3: b'last'}, packed=3, after=4, branch=3, parent=2, fork=tid(4),
+          history=b'third')
+    path_of(folder, abandoned).write_bytes(b'')
+    folder.refresh()
+    spans = folder.branches[0].spans()
+    run(folder, 30)
+    assert folder.branches[0].spans() == (spans if isinstance(data, Blob) else [])
 
 
 # -- with a cluster -------------------------------------------------------------------------------
