@@ -173,6 +173,17 @@ def test_a_reboot_can_correct_a_jump_back(
     assert bool(site.gaps()) is is_kept
 
 
+def test_an_idle_site_keeps_the_gap_of_a_real_step_back() -> None:
+    site = Site()
+    site.set_clock(-HOUR, 6)
+    site.write(oids=(0,))
+    site.jump(DAY)
+    site.step_of_clock = 0              # a restart takes the system's time as it is
+    site.next_term()
+    site.wait(3)
+    assert site.gaps()
+
+
 def test_packs_keep_their_pace_after_tids_have_followed() -> None:
     site = Site()
     site.order(packets.SetPolicy('keep-history', HOUR))

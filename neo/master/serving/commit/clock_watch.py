@@ -119,7 +119,8 @@ class ClockWatch:
         if not gaps or gaps[-1].ahead <= LASTING:
             return False
         end = time_of(self._inherited_end)
-        was_brief = end - time_of(gaps[-1].first) < LASTING
+        # The last tid does not show how long the jump has lasted, since the site may be idle.
+        was_brief = system - time_of(gaps[-1].first) < LASTING
         # A downtime could explain the clock too, but hardly one of days.
         return bool(end < system and (was_brief or gaps[-1].ahead > LARGEST))
 
