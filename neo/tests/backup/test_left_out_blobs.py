@@ -257,17 +257,27 @@ def test_an_end_stays_if_it_is_continued_during_the_search(folder: Directory) ->
 def test_a_damaged_branch_does_not_release_a_held_chain(folder: Directory, data: bytes) -> None:
     night(folder, 1, {1: 9000})
     night(folder, 2, {7: data})
+    night(folder, 3, {2: b'no blob'})
     night(folder, 2, {7: b'pickle'}, **FORK)
-    night(folder, 3, {1: b'later'}, **{**FORK, 'after': 2})
-    night(folder, 4, {2: b'packed'}, packed=3, **{**FORK, 'after': 3})
-    abandoned = night(folder, 28, {3: b'abandoned'}, packed=3, **{**FORK, 'after': 4})
-    night(folder, 29, {3: b'last'}, packed=3, after=4, branch=3, parent=2, fork=tid(4),
+    night(folder, 4, {1: b'later'}, packed=4, **{**FORK, 'after': 2})
+    abandoned = night(folder, 28, {3: b'abandoned'}, packed=4, **{**FORK, 'after': 4})
+    night(folder, 29, {3: b'last'}, packed=4, after=4, branch=3, parent=2, fork=tid(4),
           history=b'third')
     path_of(folder, abandoned).write_bytes(b'')
     folder.refresh()
     spans = folder.branches[0].spans()
     run(folder, 30)
     assert folder.branches[0].spans() == (spans if isinstance(data, Blob) else [])
+
+
+def test_damage_in_an_expired_branch_holds_nothing(folder: Directory) -> None:
+    night(folder, 1, {1: b'root'})
+    end = night(folder, 2, {7: Blob(b'abandoned')})
+    last = night(folder, 3, {2: b'damaged'})
+    night(folder, 4, {2: b'later'}, **FORK)
+    lose(folder, last)
+    run(folder, 30)
+    assert end not in on_disk(folder)
 
 
 # -- with a cluster -------------------------------------------------------------------------------
