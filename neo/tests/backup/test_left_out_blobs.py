@@ -275,7 +275,9 @@ def test_damage_in_an_expired_branch_holds_nothing(folder: Directory) -> None:
     end = night(folder, 2, {7: Blob(b'abandoned')})
     last = night(folder, 3, {2: b'damaged'})
     night(folder, 4, {2: b'later'}, **FORK)
-    lose(folder, last)
+    path_of(folder, last).write_bytes(b'')
+    folder.refresh()
+    assert folder.branches[0].problem
     run(folder, 30)
     assert end not in on_disk(folder)
 
