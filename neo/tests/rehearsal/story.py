@@ -94,13 +94,13 @@ def upgrade(lab: Lab) -> None:
         _install_previous_release(site)
         lab.publish(lab.commit)
         with slow_disk.bypassed(site, SICK):
-            site.follow('upgrades', 'Upgrade')
+            site.follow('upgrades', 'Upgrade an installation')
         release = site.zope.run('neoctl --version').split()[-1]
         if release == PREVIOUS_RELEASE:
             raise Failure('tools/install has kept NEO ' + release)
         _expect_release(site, release)
         site.expect('zope', 'neoctl deploy -n', OLDER_APPLICATIONS)
-        site.follow('upgrades', 'Upgrade', 1)
+        site.follow('upgrades', 'Upgrade an installation', 1)
         site.expect('zope', '/opt/zope/bin/neoctl --version', release)
         _continue_backup(site)
         output = _downgrade_and_upgrade(site, release)
@@ -196,7 +196,7 @@ def _install_previous_release(site: Site) -> None:
 
 def _downgrade_and_upgrade(site: Site, release: str) -> str:
     """Return the output of the upgrade. Zope runs `release` throughout."""
-    site.follow('upgrades', 'Downgrade')
+    site.follow('upgrades', 'Downgrade an installation')
     _expect_release(site, PREVIOUS_RELEASE)
     _continue_backup(site)
     output = site.on('zope', neoctl(['deploy']))
