@@ -32,13 +32,13 @@ INDEXED = ('Records that have not changed since the last pack were not read agai
 UNREADABLE = ('%s cannot be read, such as %s. They are corrupt or encrypted, and what they refer to'
               ' is not known.')
 PART_OF_TREE = ('Do not replace a missing part of a BTree: an empty one hides other entries. See'
-                ' "Rebuild a BTree" in docs/investigate.md.')
+                ' "Rebuild a BTree" in docs/troubleshooting.md.')
 BROKEN_CHAIN = ('A BTree with a broken chain of buckets lists other keys than a lookup finds. See'
-                ' "Rebuild a BTree" in docs/investigate.md.')
+                ' "Rebuild a BTree" in docs/troubleshooting.md.')
 TREES = 'For that repair, set %s.'
 FOLDER = ('BTree %s holds the items of a folder. Follow "Rebuild a folder" instead, with'
           ' `oid = %#x`.')
-MISSING = 'See "Replace a missing object" in docs/investigate.md.'
+MISSING = 'See "Replace a missing object" in docs/troubleshooting.md.'
 ADD_PATH = 'To see what refers to it, and how to repair that, add --path.'
 LOST_BLOBS = ('A blob without a file raises NoBlobFile. See "Replace a lost file" in'
               ' docs/investigate.md.')

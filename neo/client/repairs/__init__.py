@@ -1,4 +1,4 @@
-"""Repairs for the console of an application: see docs/investigate.md.
+"""Repairs for the console of an application: see docs/investigate.md and docs/troubleshooting.md.
 
 They load the application's classes, so no tool of NEO imports them.  Each commits by itself, and
 raises RepairError rather than report a result that it has not checked.

@@ -37,9 +37,9 @@ PROBED = 1000                   # transactions, to recognize a pruned database
 BLOB_CLASS = 'ZODB.blob.Blob'
 ALREADY_LOST = 'the cluster had no file to back up. An older backup or --branch may have it'
 BREAKS_TREE = ('nothing was restored, because that could damage BTree %#x: %s. To take its lost'
-               ' entries from this backup, see "Rebuild a BTree" in docs/investigate.md. For'
-               ' entries that the application has deleted or overwritten, see "Recover a deleted'
-               ' folder" there')
+               ' entries from this backup, see "Rebuild a BTree" in docs/troubleshooting.md.'
+               ' For entries that the application has deleted or overwritten, see "Recover a'
+               ' deleted folder" in docs/investigate.md')
 ROOTS = '''
     WITH RECURSIVE above (oid) AS (VALUES (?) UNION SELECT parent FROM part JOIN above USING (oid))
     SELECT oid FROM above WHERE oid NOT IN (SELECT oid FROM part)'''

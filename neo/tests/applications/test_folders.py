@@ -1,4 +1,4 @@
-"""docs/investigate.md: a folder of Plone works again after it has lost a bucket."""
+"""docs/troubleshooting.md: a folder of Plone works again after it has lost a bucket."""
 import re
 from collections.abc import Iterator
 from contextlib import closing
@@ -74,7 +74,7 @@ def make_folder(site: Site, ordering: str = '') -> Any:
 def follow_the_advice(site: Site, past: int | None) -> None:
     notes = site.ask('inspect', '--dangling', status=1)['notes']
     oid, = re.findall(r'"Rebuild a folder" instead, with `oid = (\w+)`', ' '.join(notes))
-    exec(files('investigate.md')['rebuild a folder'],
+    exec(files('troubleshooting.md')['rebuild a folder'],
          {'connection': site.connection, 'oid': int(oid, 16), 'past': past})
     assert site.ask('inspect', '--dangling')['notes'] == []
     site.connection.sync()

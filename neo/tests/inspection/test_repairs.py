@@ -45,7 +45,8 @@ def paste(cluster: Cluster, script: str, oid: bytes, **names: Any) -> None:
 def paste_beside(connection: Any, script: str, oid: bytes, **names: Any) -> None:
     """The same in a console that has this connection."""
     console = Console({'connection': connection, 'oid': u64(oid), 'past': None, **names})
-    for line in files('investigate.md')[script].splitlines():
+    scripts = files('investigate.md') | files('troubleshooting.md')
+    for line in scripts[script].splitlines():
         is_incomplete = console.push(line)
     assert not is_incomplete
 

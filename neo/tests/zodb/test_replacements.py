@@ -31,7 +31,7 @@ LENGTH = ObjectWriter().serialize(Length(1))
 
 def cure(cluster, oid, replacement):
     with closing(ZODB.DB(cluster.client())) as db:
-        exec(files('investigate.md')['replace a missing object'],
+        exec(files('troubleshooting.md')['replace a missing object'],
              {'oid': u64(oid), 'replacement': replacement, 'connection': db.open()})
 
 

@@ -54,6 +54,7 @@ fi
 case $1 in
     start) exec gosu plone /app/bin/runwsgi -v etc/zope.ini config_file=$file;;
     create-site) exec gosu plone /app/bin/python scripts/create_site.py etc/$file;;
+    console) exec gosu plone /app/bin/zconsole debug etc/$file;;
     *) exec "$@";;
 esac
 '''
