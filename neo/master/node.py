@@ -9,7 +9,7 @@
     activity                              figures for the status page, and conflicts
     acknowledged                          which commits the databases must hold
     roster, sent_alerts                   where the daemons are; what the operator was notified of
-    backups, notes                        when the last one was made; the progress of policies
+    backups, notes                        when the last one was made; state for the next primary
     imports                               what a backup may lack, and unfinished migrations
     tables, past_cells                    the partition tables on their way, in force, and before
     outdating                             which cells are out of date, and why

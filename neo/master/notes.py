@@ -1,5 +1,5 @@
-"""Progress that the primary leaves with the storages for its successors
-(docs/design/policies.md)."""
+"""The state that the primary leaves with the storages for its successors, outside the partition
+table (docs/design/policies.md, "Notes")."""
 
 from ..cluster.nodes.node import Node, Peer
 from ..cluster.notes import declared
@@ -12,9 +12,10 @@ from .members import Members
 
 
 class Notes:
-    """A note is a few records under a name; neo/cluster/notes/declared.py lists them all.  It costs
-    no table and no fsync, so a successor may find an older version of it, or none: readers must
-    validate it, and stay safe without it.  Notes of other releases are kept, and passed on."""
+    """A note is a few records under a name; neo/cluster/notes/declared.py lists them all.  `put`
+    writes no table and waits for no fsync, so a successor may find an older version of it, or none:
+    readers must validate it, and work without it.  A caller that needs more sends a table, or
+    flushes the notes.  Notes of other releases are kept, and passed on."""
 
     def __init__(self, node: Node, members: Members, candidate: Candidate) -> None:
         self._node, self._members, self._candidate = node, members, candidate

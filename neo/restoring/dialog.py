@@ -1,4 +1,5 @@
-"""`neoctl restore` within the backup job.  It only asks, through cli/job_pipe.py, and prints."""
+"""`neoctl restore` within the backup job: chooses the kind of restore and its backup, runs it, and
+explains its failures.  Questions reach the operator through cli/job_pipe.py."""
 import logging
 import shlex
 import sys

@@ -1,4 +1,4 @@
-"""The list of the primary's notes (docs/design/policies.md).
+"""The list of the primary's notes (docs/design/policies.md, "Notes").
 
 A timeline, a cluster id or a bucket's id is in hexadecimal.  A `time` is in seconds since 1970,
 unless its comment says otherwise.  Readers validate the values, and each note may be stale.

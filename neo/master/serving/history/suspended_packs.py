@@ -1,5 +1,5 @@
 """Warns if nobody ends the suspension of packs that a restore has begun
-(docs/design/policies.md, "Copies of a cluster")."""
+(docs/design/policies.md, "Standbys and restored clusters")."""
 from ....cluster.nodes.node import Node
 from ....cluster.notes.declared import SUSPENDED_PACKS, Suspension
 from ....cluster.table.incomplete import is_partial
