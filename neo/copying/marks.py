@@ -1,5 +1,5 @@
 """A copy made with --no-history or --no-blobs says so in its own transactions, so the marks survive
-any further copy (docs/design/backups.md).
+any further copy (docs/design/restore-copying.md).
 
 The marks are items of the extension.  They are appended to its pickle, which is never loaded."""
 import pickle

@@ -185,6 +185,23 @@ class Lookup:
         return claims, False
 
     def _had_begun(self, backup: ClusterBackup, eras: list[Era], era: Era, wanted: Span) -> Begun:
+        """Return whether the era had begun at the `wanted` time.
+
+        Say that a site commits at 9:00 and at 10:00, and is backed up at 10:15.  At 11:00 it is
+        truncated to 9:00, which begins the `era`.  It commits at 11:20, and is backed up at 12:00.
+        The answer depends on the start that the era's timeline has recorded:
+
+            wanted time                             10:05    10:30      11:10      11:30
+            the start is 11:00                      NO       NO         YES        YES
+            no start, from an earlier release       NO       PERHAPS    PERHAPS    YES
+            the start is 12:00, by a wrong clock    NO       PERHAPS    PERHAPS    YES
+
+        A recorded start decides, unless other facts contradict it, as the commit of 11:20 does in
+        the last row.  Otherwise only two bounds are known.  The era had not begun while a backup
+        still saw the previous one (`former_until`, 10:15).  It had begun by its first `commit`
+        (11:20), or by the time at which a backup has first `seen` it (12:00).  Between the bounds,
+        the caller has to consider both eras.
+        """
         first, last = wanted
         is_oldest = era is eras[0] and backup is self._catalog[0]
         if is_oldest and not era.is_restored_from_other:

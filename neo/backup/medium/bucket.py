@@ -1,4 +1,4 @@
-"""A prefix of a bucket as the medium of a backup (docs/design/backups.md, "In a bucket").
+"""A prefix of a bucket as the medium of a backup (docs/design/backup-files.md, "In a bucket").
 
 An outage raises BucketUnavailable, and a refusal BucketRefused: neither is taken for damage."""
 import errno

@@ -1,7 +1,8 @@
 """Blobs that a restore with `--lost-blobs` has left without a file.
 
 Their records are plain ones in all later backups.  Only the files from before that restore still
-say which content they had, so those do not expire (docs/design/backups.md, "Left-out blobs").
+say which content they had, so those do not expire
+(docs/design/backup-retention.md, "Left-out blobs").
 """
 import shlex
 from collections.abc import Generator, Iterable, Iterator

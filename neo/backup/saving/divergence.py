@@ -1,5 +1,5 @@
 """Which side of the backup a cluster is on, if it cannot simply continue a branch
-(docs/design/backups.md, "Forks").  A clone of its disks has the same cluster id and timeline."""
+(docs/design/backup-forks.md).  A clone of its disks has the same cluster id and timeline."""
 from bisect import bisect_left
 from collections.abc import Callable
 from contextlib import suppress

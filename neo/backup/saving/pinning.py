@@ -1,4 +1,5 @@
-"""A directory that only references blobs, and its pins (docs/design/backups.md, "Buckets")."""
+"""A directory that only references blobs, and its pins
+(docs/design/backup-files.md, "Blobs that are in a bucket")."""
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from functools import partial

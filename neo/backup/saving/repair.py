@@ -1,4 +1,4 @@
-"""Noticing what a backup has lost, and replacing it (docs/design/backups.md, "Damage").
+"""Noticing what a backup has lost, and replacing it (docs/design/backup-files.md, "Damage").
 
 These are chores.
 """

@@ -1,5 +1,5 @@
-"""The record that a restore leaves in its cluster for the next backup (docs/design/backups.md,
-"Forks")."""
+"""The record that a restore leaves in its cluster for the next backup
+(docs/design/backup-forks.md)."""
 from collections.abc import Callable
 from contextlib import suppress
 

@@ -1,5 +1,5 @@
 """Copies of the summaries and small indexes of many files, which save requests to a bucket
-(docs/design/backups.md, "Requests").  Losing any page only costs time."""
+(docs/design/backup-files.md, "The catalog").  Losing any page only costs time."""
 import os
 import zlib
 from collections import Counter

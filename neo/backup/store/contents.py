@@ -1,4 +1,4 @@
-"""The bytes of blobs: immutable files, named by their SHA-256 (docs/design/backups.md)."""
+"""The bytes of blobs: immutable files, named by their SHA-256 (docs/design/backup-files.md)."""
 import errno
 import io
 import os

@@ -1,4 +1,4 @@
-"""One file of a backup: a header, frames and a summary (docs/design/backups.md, "The format")."""
+"""One file of a backup: a header, frames and a summary (docs/design/backup-format.md)."""
 import errno
 import io
 import os

@@ -1,5 +1,5 @@
 """The record of how long the cluster has committed nothing after the end of each branch
-(docs/design/restores.md, "The record").  Losing it only makes a restore ask."""
+(docs/design/restores.md, "What is recorded").  Losing it only makes a restore ask."""
 from typing import NamedTuple
 
 from ..medium.interface import Medium

@@ -1,5 +1,5 @@
 """The free space that a backup needs in order to expire: it rewrites files before it removes any
-(docs/design/backups.md, "A full disk")."""
+(docs/design/backup-retention.md, "A full disk")."""
 import errno
 import os
 import shutil

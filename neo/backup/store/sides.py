@@ -1,4 +1,4 @@
-"""The sides of a fork (docs/design/backups.md, "Forks").
+"""The sides of a fork (docs/design/backup-forks.md).
 
 A *side* is a list of branches, oldest first, in which a recorded operation or a new full backup
 leads from each one to the next.  A backup that has not forked has one side.

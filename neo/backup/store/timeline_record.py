@@ -1,6 +1,6 @@
 """The record of how each timeline has followed another, and of when restores have finished
-(docs/design/restores.md, "The record").  The cluster forgets the oldest of these facts, and may be
-lost.  Without them, a restore refuses more times."""
+(docs/design/restores.md, "What is recorded").  The cluster forgets the oldest of these facts, and
+may be lost.  Without them, a restore refuses more times."""
 from collections.abc import Iterable
 from typing import NamedTuple
 

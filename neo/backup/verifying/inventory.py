@@ -1,4 +1,4 @@
-"""Which contents and objects exist, from listings alone (docs/design/backups.md, "Damage")."""
+"""Which contents and objects exist, from listings alone (docs/design/backup-files.md, "Damage")."""
 import os
 from collections.abc import Collection, Iterable
 from contextlib import suppress

@@ -1,5 +1,5 @@
 """The digest of a part of the history: a sum, so that neither order nor partitioning matters
-(docs/design/backups.md, "Restores")."""
+(docs/design/restore-copying.md, "Into a cluster")."""
 from collections.abc import Iterable
 from typing import Any
 

@@ -1,4 +1,4 @@
-"""The id of a timeline records when and why it began (docs/design/restores.md, "The record").
+"""The id of a timeline records when and why it began (docs/design/restores.md, "What is recorded").
 
 It is thus exactly as durable as the timeline, and survives a primary of an earlier release."""
 from enum import IntEnum

@@ -1,5 +1,6 @@
 """A restore does without a blob only if its bytes are nowhere, and the operator agrees
-(docs/design/backups.md, "Restoring from a damaged backup").  bucket_search.py asks the buckets."""
+(docs/design/restore-copying.md, "Restoring from a damaged backup").  bucket_search.py asks the
+buckets."""
 from collections import Counter
 from collections.abc import Iterable, Iterator
 from functools import partial

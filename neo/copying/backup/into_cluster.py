@@ -1,5 +1,6 @@
 """Restoring into a cluster.  A checkpoint covers only what the storages have verified.  One thread
-reads, one sends, and one has the storages verify (docs/design/backups.md, "Restores")."""
+reads, one sends, and one has the storages verify
+(docs/design/restore-copying.md, "Into a cluster")."""
 from collections import deque
 from collections.abc import Callable, Generator, Iterator
 from concurrent.futures import Future, ThreadPoolExecutor

@@ -1,5 +1,5 @@
 """--no-history: the finished copy holds exactly one state of its source, even if that commits and
-packs meanwhile (docs/design/backups.md, "One state")."""
+packs meanwhile (docs/design/restore-copying.md, "One state")."""
 from collections.abc import Callable, Iterator
 
 from ...cli.progress import NO_BLOBS, UNKNOWN_BLOBS, Blobs, Progress

@@ -1,4 +1,4 @@
-"""A restore of a time after the last commit (docs/design/restores.md, "The record")."""
+"""A restore of a time after the last commit (docs/design/restores.md, "What is recorded")."""
 import pty
 import subprocess
 import sys

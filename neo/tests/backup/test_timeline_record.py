@@ -1,4 +1,4 @@
-"""The record of timelines in a backup (docs/design/restores.md, "The record")."""
+"""The record of timelines in a backup (docs/design/restores.md, "What is recorded")."""
 from pathlib import Path
 
 from ...backup.store import idle_periods

@@ -1,4 +1,4 @@
-"""When restores from backups have finished (docs/design/restores.md, "The record").
+"""When restores from backups have finished (docs/design/restores.md, "What is recorded").
 
 An end is noted before the table that removes the mark `restoring` is sent, because masters alone
 may commit a table, and only storages keep notes.  It counts once that table is committed."""

@@ -1,4 +1,4 @@
-"""Which backup the cluster was restored from (docs/design/backups.md, "Forks")."""
+"""Which backup the cluster was restored from (docs/design/backup-forks.md)."""
 import re
 
 from ....cluster.notes.declared import RESTORED_FROM, RestoreSource

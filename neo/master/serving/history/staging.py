@@ -1,4 +1,4 @@
-"""Erasing a staging copy for a refresh, and removing its mark (docs/design/backups.md)."""
+"""Erasing a staging copy for a refresh, and removing its mark (docs/design/restore-copying.md)."""
 from ....cluster.formatting import printable
 from ....cluster.nodes.node import Peer, handles, refused
 from ....cluster.nodes.roles import FOLLOWER, may_send_commands

@@ -1,4 +1,4 @@
-"""The mark of a staging copy (docs/design/backups.md, "Refreshing a staging cluster")."""
+"""The mark of a staging copy (docs/design/restore-copying.md, "Refreshing a staging cluster")."""
 from ....cluster.notes.declared import STAGING, Refresh
 from ....cluster.table.timelines import REFRESHED
 from ....protocol.types import MAX_TIME, Staging

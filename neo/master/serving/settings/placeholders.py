@@ -1,4 +1,5 @@
-"""The mark of a copy whose blobs are empty placeholders (docs/design/backups.md, "One state")."""
+"""The mark of a copy whose blobs are empty placeholders
+(docs/design/restore-copying.md, "One state")."""
 from ....cluster.nodes.node import Peer, handles, refused
 from ....cluster.table.policies import PLACEHOLDERS
 from ....protocol.packets import MarkPlaceholders
