@@ -116,7 +116,7 @@ class Backup:
                 if written is not None:
                     self._directory.resume()
                 self._report_known_fork()
-                if self.copying.makes_default:
+                if self.copying.tips.makes_default:
                     self._decide()
                 idle = self.copying.source.read_idle()
                 state = self._catch_up_and_repair()
@@ -142,7 +142,7 @@ class Backup:
         state = self.copying.read_state()
         if state.last and not state.incomplete:
             state = self._catch_up()
-        branch = self.copying.own_branch(state)
+        branch = self.copying.tips.own_branch(state)
         if state.incomplete or not state.last or branch is None or not branch.complete:
             if divergence(self._directory):
                 raise BackupError('the default has not changed: the cluster is empty or incomplete')
@@ -370,11 +370,11 @@ class Backup:
 
     def _report_divergence(self, state: State) -> None:
         warning = divergence(self._directory)
-        if not warning and self.copying.is_rejected(state):
+        if not warning and self.copying.tips.is_rejected(state):
             warning = REJECTED
         if not warning:
             warning = doubt(self._directory)
-        if warning and warning != self._divergence and not self.copying.makes_default:
+        if warning and warning != self._divergence and not self.copying.tips.makes_default:
             self._notify(warning)
         if warning or warning != self._divergence:
             with suppress(NEOStorageError):

@@ -112,7 +112,7 @@ class Chores:
 
     def _is_diverged(self) -> bool:
         has_forked = any(branch.is_diverged for branch in self._directory.branches)
-        return has_forked and self._copying.is_diverged(self._copying.read_state())
+        return has_forked and self._copying.tips.is_diverged(self._copying.read_state())
 
     def _complete(self) -> Iterator[None]:
         state = self._copying.read_state()
@@ -182,7 +182,7 @@ class Chores:
             old = yield from self._read_back(old)
             outcome = 'is incomplete'
             takes_over = [it.number for it in predecessors(self._directory)[:1]] == [old.number]
-            if takes_over and self._copying.can_continue(old):
+            if takes_over and self._copying.tips.can_continue(old, self._copying.read_state()):
                 self._directory.discard(new.copy)
                 outcome = 'was discarded, and the old one continues'
             failure = '%s. The new full backup %s' % (lost_objects(error.objects, old), outcome)
@@ -244,7 +244,7 @@ class Chores:
             self._retry_at = retry_at
 
     def _remove_spare_copies(self) -> None:
-        for branch in self._copying.spare_copies(self._copying.read_state()):
+        for branch in self._copying.tips.spare_copies(self._copying.read_state()):
             if self._directory.remove(branch.names):
                 self._notify('the disk is full: removed the unfinished full backup %d'
                              % branch.copy)

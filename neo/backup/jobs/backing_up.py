@@ -152,7 +152,7 @@ class BackingUp:
             Expiry(directory, request.keep, self._trusts_clock, console).guard(copying.read_state())
         console.stop.listen()
         copying.may_lack_blobs = request.may_lack_blobs
-        copying.makes_default = request.makes_default
+        copying.tips.makes_default = request.makes_default
         if not directory.branches:
             console.inform('starting a new backup in %s' % directory.path)
         if request.references_blobs is not None:
@@ -174,7 +174,7 @@ class BackingUp:
             inform('stopped. No backup was completed')
 
     def _explain_fork(self, copying: Copying, state: State) -> None:
-        if copying.is_diverged(state) and (branch := copying.own_branch(state)):
+        if copying.tips.is_diverged(state) and (branch := copying.tips.own_branch(state)):
             self._console.notify(
                 'this cluster is saved in branch %d, which is NOT the default%s. %s'
                 % (branch.number, '. --full was ignored' * self._request.full, NEEDS_RESTORE))

@@ -56,7 +56,7 @@ class ComparisonRequest(JobRequest):
         copying = Copying(directory, source, console.notify, console.stop)
         if len(directory.sides) > 1:
             check_owner(directory, state, source.name)
-            has_alert = bool(report.divergence(directory)) or copying.is_rejected(state)
+            has_alert = bool(report.divergence(directory)) or copying.tips.is_rejected(state)
             with suppress(RequestRefused):      # older releases have no alert
                 source.report_divergence(directory.medium, has_alert)
 
@@ -78,7 +78,7 @@ class ComparisonRequest(JobRequest):
         for problem in comparison.problems:
             console.notify(problem)
         if comparison.problems:
-            raise BackupError(_advice_on_difference(branch, copying.own_branch(state)))
+            raise BackupError(_advice_on_difference(branch, copying.tips.own_branch(state)))
         if is_damaged:
             raise BackupError('the comparison has found no difference, but the check has failed:'
                               ' see above')
@@ -103,7 +103,7 @@ def _own_branch(directory: Directory, source: BackupClient, console: Console) ->
     """Return the branch with the cluster's present data, unless that is the default."""
     copying = Copying(directory, source, console.notify, console.stop)
     state = source.read_state()
-    own = copying.own_branch(state) if len(directory.sides) > 1 else None
+    own = copying.tips.own_branch(state) if len(directory.sides) > 1 else None
     if own and own.is_rejected:
         raise BackupError('this cluster is saved in a rejected branch, so a restore would'
                           ' return other data. To compare it anyway, add --branch %d' % own.number)

@@ -127,12 +127,12 @@ def state_for_expiry(directory: Directory, connect: Connector, console: Console)
     with closing(source.storage):
         copying = Copying(directory, source, console.notify, console.stop)
         state = copying.read_state()
-        if copying.is_rejected(state):
+        if copying.tips.is_rejected(state):
             raise BackupError('nothing expires: this cluster is on a rejected branch. Name the'
                               ' cluster of the default branch, or none')
         if state.incomplete or directory.undecided:
             return state                # nothing expires, and the preview says why
-        if copying.is_diverged(state):
+        if copying.tips.is_diverged(state):
             raise BackupError('nothing expires: this cluster does not continue the backup. It'
                               ' may be a clone, or have old disks. If it is production, a clone'
                               ' has written to the backup: back up production, and see --list')

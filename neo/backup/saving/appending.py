@@ -1,18 +1,15 @@
-"""Appending new transactions to a backup: choosing the branch, and writing file after file."""
+"""Appending new transactions to a backup, file after file."""
 import time
 from collections.abc import Callable, Generator, Iterator
 from contextlib import closing
 from itertools import chain, groupby, islice
 from operator import itemgetter
-from typing import NamedTuple
 
 from ZODB.POSException import POSError
 
 from ...client.blobs.bucket.names import Reference
 from ...client.exception import BrokenData, BucketForgotten
-from ...cluster.ids import tid_text
 from ...cluster.table.facts import Facts
-from ...cluster.table.timelines import since
 from ...history.errors import Interrupted
 from ...protocol.limits import MiB
 from ...protocol.types import NO_POLICIES, StoredMetadata
@@ -22,22 +19,23 @@ from ..source.holes import Holes
 from ..source.pauses import Pace, PaceBeside
 from ..source.salvage import Consent
 from ..source.source import BackupClient, State
-from ..store.branches import Branch, not_diverged
+from ..store.branches import not_diverged
 from ..store.directory import Directory
 from ..store.entries import LOST, NO_DIGEST, REMOVED, STORED, STORED_BLOB, Entry, Oids
 from ..store.errors import ACCEPT_LOSS, FIND_COPY, BackupError
-from ..store.file_format import FORMAT, FORMAT_OF_2_2, LOST_METADATA, Loss, Name, Summary, Writer
+from ..store.file_format import FORMAT, FORMAT_OF_2_2, Name, Summary, Writer
 from ..store.overlap import refuse_blobs_of_cluster
 from ..store.room import check_reserve
-from ..store.sides import NEW_SIDE, Side, followed, head_of
 from ..store.tasks import in_thread
 from ..verifying.losses import set_uncompared
-from .divergence import Lineage
 from .forgotten import Completion, ForgottenBlobs
-from .machines import hosts_of, is_same_place
+from .machines import hosts_of
 from .ownership import check_owner
 from .pinning import Pinning
+from .pruning import is_valid, may_be_left_out
 from .reuse import Reuse
+from .tip import Tip
+from .tips import Tips
 
 # A file ends with the transaction that exceeds one of these limits; a crash loses that much.
 FILE_SIZE = 64 * MiB
@@ -50,22 +48,6 @@ WAIT = 0.1              # seconds between two checks whether a pack has finished
 HANDOVER = 0.1
 
 
-class Tip(NamedTuple):
-    """Where the next file goes, as in Name and Summary."""
-    copy: int
-    branch: int
-    parent: int = 0
-    fork: int = 0
-    after: int = 0
-    whole_from: int = 0         # where the holes of earlier files end
-    complete: bool = False      # was a backup completed in this branch?
-    pruned: int = 0
-    incomplete_after: int | None = None
-    diverged: bool = False
-    follows: tuple[int, ...] = ()
-    unconfirmed: bool = False
-
-
 class Copying:
     """`stop()` is asked after each transaction, and `notify(text)` announces a new branch.
     `copied` counts transactions, `written` bytes.  For `share`, see Pace."""
@@ -76,20 +58,19 @@ class Copying:
         self.copied = self.written = 0
         self._pace = Pace(share, lambda: self.source.count_commits())
         self._has_begun = False
-        self._chosen = 0                # the branch that this process has last chosen
+        self.tips = Tips(directory, lambda: self.source, self._announce)
         self.pinning = Pinning(directory, notify)
         self.completion = Completion(directory, notify)
         self._failures: dict[Reference, int] = {}       # see Downloads
         self.may_lack_blobs = False
         self.expires = False            # then it leaves room for that
-        self.makes_default = False      # the operator has decided for this cluster
         self._pace_beside = PaceBeside(share, lambda: self.source.count_commits())
         self._beside: Tip | None = None         # of the file that another thread is writing
         self._file_beside: Generator[None, None, Summary | None] | None = None
         # A directory that is used only once must not hold packs back for days.
         self._is_first_run = not directory.branches
-        # The full backup that this process has begun: its number, and the oids that it has.
         self._announced: set[str] = set()
+        # The full backup that this process has begun: its number, and the oids that it has.
         self._stored: tuple[int, Oids] = 0, Oids()
 
     def catch_up(self) -> State:
@@ -101,7 +82,7 @@ class Copying:
                 state = self.read_state()
                 if not state.last:
                     self._hold(0)
-                if not state.last or self._advance(self._tip(state), state, FILE_SECONDS):
+                if not state.last or self._advance(self.tips.choose(state), state, FILE_SECONDS):
                     return state
         finally:
             self._pace_beside.may_run.set()
@@ -110,8 +91,8 @@ class Copying:
         """Add a file to a new full backup, while the current one waits.  Return whether it is
         complete."""
         state = self.read_state()
-        return not state.last or self.is_diverged(state) or self._advance(
-            self.unfinished(state) or self._new_copy(state), state, seconds)
+        return not state.last or self.tips.is_diverged(state) or self._advance(
+            self.tips.unfinished(state) or self.tips.new_copy(state), state, seconds)
 
     def copy_beside(self) -> Generator[None, None, None]:
         """Make a new full backup in another thread, and yield whenever `catch_up` may run.  End
@@ -119,9 +100,9 @@ class Copying:
         handover, has_begun, pace = HANDOVER, False, self._pace_beside
         pace.cancelled.clear()
         while (state := self.read_state()).last and not pace.cancelled.is_set():
-            if state.incomplete or self.is_diverged(state):
+            if state.incomplete or self.tips.is_diverged(state):
                 return
-            tip = self.unfinished(state) or self._new_copy(state)
+            tip = self.tips.unfinished(state) or self.tips.new_copy(state)
             if self._may_start(tip, state):
                 if not (has_begun and tip.after):
                     pace.begin(state.last)
@@ -131,7 +112,7 @@ class Copying:
                     current = self._directory.current
                     # A restore takes the newest complete branch, so that must not lag behind.
                     if summary and summary.complete and current and summary.name.last < (
-                            current.last) and self.can_continue(current):
+                            current.last) and self.tips.can_continue(current, self.read_state()):
                         summary, handover = summary._replace(complete=False), handover + HANDOVER
                     if self._add(writer, summary):
                         return
@@ -164,175 +145,11 @@ class Copying:
         check_owner(self._directory, state, self.source.name)
         return state
 
-    # -- to which branch ------------------------------------------------------------------------
-    def _tip(self, state: State) -> Tip:
-        tip = self.own_tip(state) or self._resumed(state) or self._tip_on_side(state)
-        # The rest of a restore may show that the cluster is on another side.
-        self._chosen = 0 if state.incomplete else tip.branch
-        return tip
-
-    def _resumed(self, state: State) -> Tip | None:
-        """Return the tip of the unfinished branch that this process is writing.  Finding its side
-        again for each file would read other files of the backup each time."""
-        for side in self._directory.sides:
-            if side[-1].number == self._chosen:
-                return self._unfinished(side, state)
-        return None
-
-    def _tip_on_side(self, state: State) -> Tip:
-        side = self._side(state)
-        if tip := self._unfinished(side, state):
-            return tip
-        if not side or not head_of(side).complete:
-            return self._new_copy(state, side)
-        current = head_of(side)
-        tip = self._forked(current, state)
-        if tip:
-            self._announce('the cluster was rolled back or promoted: branch %d continues from %s'
-                           % (tip.branch, tid_text(tip.fork)))
-            return tip
-        self._announce('%s; starting a new full backup' % (
-            current.problem or _overtaken(current, state)
-            or 'the cluster was rolled back to an earlier state'))
-        return self._new_copy(state, side)._replace(unconfirmed=self._may_be_clone(current, state))
-
-    def _may_be_clone(self, branch: Branch, state: State) -> bool:
-        """Return whether pruning has removed the proof that the cluster has had the end of the
-        branch, and its place does not identify it either."""
-        if state.pruned <= branch.end or self.source.metadata(branch.end) is not None:
-            return False
-        return not is_same_place(branch, hosts_of(self.source))
-
-    def own_tip(self, state: State) -> Tip | None:
-        """Return the tip of the complete branch that the cluster continues, on any side.  One side
-        may be the beginning of another, so the longest counts."""
-        heads = [head for head in map(head_of, self._directory.sides) if head.complete]
-        heads.sort(key=lambda head: (head.end, not head.is_diverged), reverse=True)
-        for head in heads:
-            if tip := self._continued(head, state):
-                return tip
-            is_on_timeline = head.origin and head.origin.history == state.history
-            if head.problem and is_on_timeline and self._has(head.end, state):
-                break                   # its own side needs a new full backup
-        return None
-
-    def _side(self, state: State) -> Side:
-        """Return the side that the cluster is on.  An empty one means that the backup forks."""
-        sides = self._directory.sides
-        if len(sides) == 1 and not head_of(sides[0]).complete:
-            return sides[0]
-        if tip := self.own_tip(state):
-            return next(side for side in sides if head_of(side).number == tip.branch)
-        lineage = Lineage(self._directory, self.source, state,
-                          lambda tid: self.may_have_had(tid, state))
-        # The first files of a new side prove nothing yet, but it must not begin over and over.
-        begun = (side for side in reversed(sides)
-                 if not head_of(side).complete and self._unfinished(side, state))
-        return lineage.side() or next(begun, [])
-
-    def is_diverged(self, state: State) -> bool:
-        """Return whether the cluster is not on the default side."""
-        if not (state.last and self._directory.branches):
-            return False
-        side = self._side(state)
-        return not side or side[0].is_diverged
-
-    def is_rejected(self, state: State) -> bool:
-        """Return whether the cluster is on a side that a decision has rejected."""
-        if not state.last or not any(branch.is_rejected for branch in self._directory.branches):
-            return False
-        own = self.own_branch(state)
-        return own is not None and own.is_rejected
-
-    def own_branch(self, state: State) -> Branch | None:
-        """Return the newest complete branch of the cluster's side, or else its newest one."""
-        side = self._side(state)
-        return head_of(side) if side else None
-
     def _announce(self, text: str) -> None:
         """Notify once until the next file is written: a full backup may have to wait."""
         if text not in self._announced:
             self._announced.add(text)
             self._notify(text)
-
-    def unfinished(self, state: State) -> Tip | None:
-        """Return the tip of the default side's newest branch, if that is unfinished and can be
-        continued."""
-        return self._unfinished(not_diverged(self._directory.branches), state)
-
-    def _unfinished(self, side: Side, state: State) -> Tip | None:
-        if side and not side[-1].complete:
-            return self._continued(side[-1], state)
-        return None
-
-    def can_continue(self, branch: Branch) -> bool:
-        return self._continued(branch, self.read_state()) is not None
-
-    def spare_copies(self, state: State) -> list[Branch]:
-        """Return the unfinished full backups of timelines that have an intact backup."""
-        current, branches = self._directory.current, not_diverged(self._directory.branches)
-        if current is None:
-            return []
-        if not self.can_continue(current) and self.unfinished(state):
-            branches = branches[:-1]    # no backup can be completed without the newest one
-        intact = {branch.origin.history for branch in branches
-                  if branch.origin and branch.complete and not branch.problem}
-        return [branch for branch in branches if not branch.complete and branch.origin
-                and branch.number == branch.copy and branch.origin.history in intact]
-
-    def _continued(self, branch: Branch, state: State) -> Tip | None:
-        origin = branch.origin
-        # A database restored from an old copy has the same timeline, but lacks its end.
-        if (branch.problem or origin is None or origin.history != state.history
-                or not self._has(branch.last, state, _allowed_pruning(branch, state))):
-            return None
-        return Tip(branch.copy, branch.number, origin.parent, origin.fork, branch.last,
-                   max([hole.stop for hole in branch.holes], default=0), branch.complete,
-                   origin.pruned, branch.incomplete_after, branch.is_marked, branch.follows,
-                   branch.is_unconfirmed)
-
-    def _forked(self, branch: Branch, state: State) -> Tip | None:
-        history = branch.origin.history if branch.origin else b''
-        cuts = since(state.cuts, history)
-        if not cuts or state.lacks_deletions(history):
-            return None
-        fork = min(branch.last, *[cut.tid for cut in cuts])
-        if not branch.best((fork, fork)) or not self._has(fork, state):
-            return None
-        return Tip(branch.copy, self._directory.next_number(), branch.number, fork, fork,
-                   diverged=branch.is_marked or branch.is_diverged)
-
-    def may_have_had(self, tid: int, state: State) -> bool:
-        """Return whether the cluster has this transaction, or may have pruned or lost it."""
-        return self._has(tid, state, state.pruned)
-
-    def _has(self, tid: int, state: State, pruned: int = 0) -> bool:
-        """Return whether the cluster has had this transaction, and still has the later ones that
-        it had when it was `pruned` so far."""
-        if tid > state.last or tid < state.pruned != pruned:
-            return False
-        return (tid <= state.pruned or self.source.metadata(tid) is not None
-                or Loss(tid, LOST_METADATA) in self._accepted())
-
-    def _accepted(self) -> set[Loss]:
-        return {loss for file in self._directory.intact.values() for loss in file.losses}
-
-    def _new_copy(self, state: State, side: Side | None = None) -> Tip:
-        """Return the tip of a new full backup on this side, or else on the default one."""
-        if side is None:
-            side = not_diverged(self._directory.branches)
-        forks = not side and bool(self._directory.branches)
-        newest = next(reversed(side), None)
-        # NEO 2.5 takes an unmarked full backup for a decision, and lets all others expire.
-        is_marked = forks or bool(self._directory.undecided or newest and newest.is_rejected)
-        if newest and not newest.complete and (reason := _overtaken(newest, state)):
-            self._announce('%s; starting the full backup again' % reason)
-            if not (newest.spans() or newest.is_rejected):
-                self._directory.remove(newest.names)
-        number = self._directory.next_number()
-        return Tip(number, number, pruned=state.pruned_here,
-                   diverged=is_marked and not self.makes_default,
-                   follows=NEW_SIDE if forks else followed(side))
 
     # -- one file ---------------------------------------------------------------------------------
     def _advance(self, tip: Tip, state: State, seconds: float) -> bool:
@@ -365,7 +182,7 @@ class Copying:
         """Hold the history that the next file needs, and return whether it can be read now."""
         if self._stop():
             raise Interrupted
-        tips = tip, self.unfinished(state), self._beside
+        tips = tip, self.tips.unfinished(state), self._beside
         self._hold(min(end.after for end in tips if end))
         if not tip.after:
             # A copy that is being packed may still serve objects whose deletion has been pruned.
@@ -382,7 +199,7 @@ class Copying:
         refuse_blobs_of_cluster(self._directory.medium, state.buckets)
         holes = Holes(state, self._previous(tip), self._abandoned_ends(tip))
         known = Reuse(self._directory, writer, tip.copy)
-        consent = Consent(self._accepted(), self.may_lack_blobs)
+        consent = Consent(self.tips.accepted_losses(), self.may_lack_blobs)
         self.completion.mark(state)
         if self.pinning.references:
             self.pinning.pin(self.source, state)
@@ -401,7 +218,7 @@ class Copying:
             except (Vanished, BucketForgotten):
                 return None
             except (BackupError, POSError) as error:
-                if not _is_valid(tip, state, self.source.read_state()):
+                if not is_valid(tip, state, self.source.read_state()):
                     return None
                 if isinstance(error, BrokenData) and not consent.accepts_new:
                     raise BrokenData('%s. %s' % (error, ACCEPT_LOSS)) from error
@@ -444,7 +261,7 @@ class Copying:
     def _write_file(self, writer: Writer, tip: Tip, state: State, deadline: float, holes: Holes,
                     pace: Pace, known: Reuse, downloads: Downloads,
                     consent: Consent) -> Summary | None:
-        """Write transactions, and return their summary.  Return None unless it `_is_valid`.  This
+        """Write transactions, and return their summary.  Return None unless it `is_valid`.  This
         may run in another thread, so it must not use the state of the directory."""
         first, last, count, blobs = 0, tip.after, 0, 0
         forgotten = ForgottenBlobs(state.forgotten, writer.contents)
@@ -456,7 +273,7 @@ class Copying:
                 tip.after + 1, state.last + 1, known.digest, known.is_likely, consent, state.last):
             holes.see(metadata)
             last = metadata.tid
-            if _may_be_left_out(metadata, tip, state, stored):
+            if may_be_left_out(metadata, tip, state, stored):
                 entries, emptied = _peek(entries)
                 if consent.found and consent.found[-1].tid == last:
                     emptied = False
@@ -485,7 +302,7 @@ class Copying:
             self.copied -= count
             raise
         facts, after = self.source.facts.read(), self.source.read_state()
-        if not _is_valid(tip, state, after):
+        if not is_valid(tip, state, after):
             return None
         for tid, oid, reference in downloads.lost:
             self._notify('blob %#x of transaction %#018x is backed up without its file: %s is'
@@ -562,48 +379,6 @@ def _marked(summary: Summary, tip: Tip, state: State) -> Summary:
 
 def _format(state: State) -> int:
     return FORMAT if state.is_finalized else FORMAT_OF_2_2
-
-
-def _is_valid(tip: Tip, before: State, after: State) -> bool:
-    """Return whether a file that was read between these states counts.  After a rollback its
-    timeline is unknown, and pruning may have hidden deletions from it."""
-    if after.past != before.past:
-        return False
-    if after.pruned == before.pruned and after.pruned_here == before.pruned_here:
-        return True
-    return after.pruned <= max(tip.after, tip.pruned)
-
-
-def _allowed_pruning(branch: Branch, state: State) -> int:
-    """Return how far the cluster may be pruned without hiding deletions from the rest of the
-    branch.  Pruning that it had only adopted is harmless until one of its own packs follows."""
-    at_start = branch.origin.pruned if branch.origin else 0
-    saved = branch.files[-1].facts if branch.files else None
-    if saved and saved.pruned == state.pruned and at_start == state.pruned_here:
-        return state.pruned
-    return at_start
-
-
-def _overtaken(branch: Branch, state: State) -> str | None:
-    """Return why the branch cannot be continued, if pruning is the reason."""
-    if branch.origin is None or state.pruned <= max(branch.last, _allowed_pruning(branch, state)):
-        return None
-    return ('packs have removed transaction metadata up to %s, and branch %d ends before that, so'
-            ' it would miss deletions' % (tid_text(state.pruned), branch.number))
-
-
-def _may_be_left_out(metadata: StoredMetadata, tip: Tip, state: State, stored: Oids | None) -> bool:
-    """Return whether a full backup does without this transaction if it has no record left.  Above
-    `pruned` it is needed if it may have deleted one of the objects that were `stored` before."""
-    tid = metadata.tid
-    if tid >= state.last:
-        return False
-    # Not `state.pruned`: until its own pack, a standby has both the objects that a gap has deleted,
-    # and the transactions that delete them, which look emptied.
-    if tid <= tip.pruned:
-        return True
-    return (stored is not None and state.prunes and tid <= state.packed
-            and not any(oid in stored for oid in metadata.oids))
 
 
 def _peek(entries: Iterator[Entry]) -> tuple[Iterator[Entry], bool]:

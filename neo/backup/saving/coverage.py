@@ -26,7 +26,7 @@ def coverage_of(directory: Directory, copying: Copying, state: State) -> Coverag
     def lacks(branch: Branch) -> bool:
         if branch.origin is None or _end_of(branch, state):
             return False
-        return not copying.may_have_had(branch.end, state)
+        return not copying.tips.may_have_had(branch.end, state)
 
     def has_had(branch: Branch) -> bool:
         if copying.source.metadata(branch.end) is not None:
@@ -39,7 +39,7 @@ def coverage_of(directory: Directory, copying: Copying, state: State) -> Coverag
 
     if all(map(lacks, heads)):
         return Coverage.LACKING
-    if not state.last or copying.is_diverged(state):
+    if not state.last or copying.tips.is_diverged(state):
         return Coverage.UNSETTLED
     # The site may have been on any side that no decision has rejected, or that has grown since.
     ends = [head for head in heads if not head.is_rejected or head in directory.continued]

@@ -223,7 +223,7 @@ class InPlaceTarget(ClusterTarget):
                 raise BackupError('the backup has failed, as shown above')
             directory = self.copier.backups.directory(location)
             copying = Copying(directory, self._cluster.entries, console.notify, console.stop)
-            branch = copying.own_branch(state)
+            branch = copying.tips.own_branch(state)
             if branch is None:
                 raise BackupError('%s lacks the last transaction' % location)
             verification = self.copier.verification(location)

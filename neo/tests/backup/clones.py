@@ -36,7 +36,7 @@ def would_diverge(site: Site, forced_at: int = 0, **changes: Any) -> bool:
         cut = Cut(state.history, b'forced', forced_at, state.last, (b'storage',))
         state = state._replace(history=cut.history, cuts=(cut,))
     with site.open().reading() as folder:
-        return Copying(folder, source, site.said.append, lambda: False).is_diverged(state)
+        return Copying(folder, source, site.said.append, lambda: False).tips.is_diverged(state)
 
 
 def is_undecided(site: Site, *options: object) -> bool:

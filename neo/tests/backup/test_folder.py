@@ -179,8 +179,8 @@ def test_an_unfinished_full_backup_stays_if_the_old_one_cannot_continue(site: Si
         site.back_up_with(lambda: next(calls, True))
     with Directory(str(site.folder)).reading() as folder:
         copying = Copying(folder, BackupClient('test', site.storage), print, lambda: False)
-        assert copying.unfinished(copying.read_state())
-        assert not copying.spare_copies(copying.read_state())
+        assert copying.tips.unfinished(copying.read_state())
+        assert not copying.tips.spare_copies(copying.read_state())
 
 
 @pytest.mark.release

@@ -1,7 +1,8 @@
 """When pruning makes a file or a branch useless, at the exact limits."""
 import pytest
 
-from neo.backup.saving.appending import Tip, _allowed_pruning, _is_valid, _overtaken
+from neo.backup.saving.pruning import allowed_pruning, is_valid, overtaken
+from neo.backup.saving.tip import Tip
 from neo.backup.source.source import State
 from neo.backup.store.branches import Branch
 from neo.backup.store.file_format import Extent
@@ -16,12 +17,12 @@ def pruned_to(tid: int) -> State:
 
 @pytest.mark.parametrize('pruned, counts', [(4, True), (5, True), (6, False)])
 def test_a_file_counts_while_pruning_has_not_passed_its_start(pruned: int, counts: bool) -> None:
-    assert _is_valid(Tip(1, 1, after=5), pruned_to(0), pruned_to(pruned)) == counts
+    assert is_valid(Tip(1, 1, after=5), pruned_to(0), pruned_to(pruned)) == counts
 
 
 def test_a_file_that_was_read_across_a_rollback_does_not_count() -> None:
     before = pruned_to(0)
-    assert not _is_valid(Tip(1, 1), before, before._replace(past='another timeline'))
+    assert not is_valid(Tip(1, 1), before, before._replace(past='another timeline'))
 
 
 def test_a_branch_is_overtaken_once_pruning_has_passed_its_end(single: Site) -> None:
@@ -29,12 +30,12 @@ def test_a_branch_is_overtaken_once_pruning_has_passed_its_end(single: Site) -> 
     single.back_up()
     with single.open().reading() as folder:
         branch, = folder.branches
-    assert _overtaken(branch, pruned_to(last)) is None
-    assert _overtaken(branch, pruned_to(last + 1))
+    assert overtaken(branch, pruned_to(last)) is None
+    assert overtaken(branch, pruned_to(last + 1))
 
 
 def test_a_branch_without_an_intact_file_is_not_overtaken() -> None:
     """Its files would be removed, although they may only be unreadable for now."""
     branch = Branch([], Extent(1, 1, 5), {}, {})
-    assert _overtaken(branch, pruned_to(6)) is None
-    assert _allowed_pruning(branch, pruned_to(6)) == 0
+    assert overtaken(branch, pruned_to(6)) is None
+    assert allowed_pruning(branch, pruned_to(6)) == 0

@@ -223,7 +223,7 @@ class Life:
         discovered = set(directory.timelines.read().branch_points) - set(recorded.branch_points)
         if any(point.is_forced and not start_of(point.history) for point in discovered):
             self.upheavals += 1
-        own = run.copying.own_branch(cluster.state(0))
+        own = run.copying.tips.own_branch(cluster.state(0))
         self.log[-1] += ': branch %d' % own.number
         if own.is_rejected and cluster is self.cluster:
             self.log[-1] += ', which is rejected'

@@ -4,8 +4,10 @@ import errno
 from collections.abc import Iterable, Iterator
 
 from neo.backup.backup import Backup
-from neo.backup.saving.appending import Copying, Tip
+from neo.backup.saving.appending import Copying
 from neo.backup.saving.machines import hosts_of
+from neo.backup.saving.tip import Tip
+from neo.backup.saving.tips import Tips
 from neo.backup.source.holes import Holes
 from neo.backup.source.source import State
 from neo.backup.store import timeline_record
@@ -115,14 +117,14 @@ class MemoryCopying(Copying):
         self._directory = directory
         self.source = cluster
         self._clock = clock
-        self._chosen = 0
+        self.tips = Tips(directory, lambda: cluster, self._announce)
 
     def read_state(self) -> State:
         return self.source.state(self._clock)
 
     def catch_up(self) -> State:
         state = self.read_state()
-        self._advance(self._tip(state), state, 0)
+        self._advance(self.tips.choose(state), state, 0)
         return state
 
     def _announce(self, text: str) -> None:
@@ -160,11 +162,11 @@ class Run(Backup):
 
     def save(self, clock_of_cluster: float, is_full: bool, makes_default: bool) -> None:
         copying = self.copying
-        copying.makes_default = makes_default
+        copying.tips.makes_default = makes_default
         idle = copying.source.idle(clock_of_cluster, self._is_2_7)
         state = copying.catch_up()
         if makes_default:
-            branch = copying.own_branch(state)
+            branch = copying.tips.own_branch(state)
             if self._directory.decide(branch):
                 decisions = self._directory.decisions
                 decisions.add(decisions.latest._replace(time=state.time))
