@@ -1,6 +1,8 @@
 """A restore in place that copies only what differs, and verifies while the site runs."""
 import os
 import signal
+import subprocess
+import sys
 from collections.abc import Iterator
 from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
@@ -19,8 +21,10 @@ from ...protocol.limits import FREE_SPACE_RESERVE, MiB
 from ...protocol.versions import NEO_2_7
 from ...restoring.backups import Backups
 from ...restoring.copier import Copier
+from ...restoring.in_place.steps import WAITING
 from ...restoring.resolve import Request
 from ...scripts.neomigrate import INTERRUPTED
+from ...scripts.setup import backup_job
 from .. import former
 from ..advice import advised
 from ..daemons import wait_for
@@ -173,6 +177,28 @@ def test_a_primary_of_the_previous_release_erases(tmp_path: Path) -> None:
         assert site.contents() == today
 
 
+def test_an_append_keeps_applications_out_after_a_failover_to_the_previous_release(
+        site: Installation) -> None:
+    def downgrade() -> None:
+        releases.upgraded.remove('master')
+        site.cluster.master.stop()
+        site.cluster.start([site.cluster.master])
+        site.cluster.wait_running()
+        damage(file_of(site, b'tuesday'))
+
+    releases = former.Releases(NEO_2_7)
+    releases.upgraded.update(['master', 'storage1', 'admin'])
+    site.replace(spawn=releases)
+    site.commit(b'monday')
+    site.back_up()
+    site.commit(b'tuesday')
+    undo = undoing(site.restore_in_place())
+    said = site.restore_in_place(*undo, status=1, meanwhile=downgrade)
+    if 'applications cannot connect' in said:
+        with pytest.raises(ClusterUnavailable):
+            site.cluster.client(wait_timeout=.3)
+
+
 # -- while the site runs --------------------------------------------------------------------------
 def test_the_undoing_is_verified_before_the_site_stops(site: Installation) -> None:
     """Damage shows what is read only afterwards."""
@@ -274,6 +300,25 @@ def test_a_continuous_backup_runs_until_the_last_one(site: Installation) -> None
     assert site.contents() == wanted
     site.restore_in_place(*watched.undoing())
     assert site.contents() == present
+
+
+def test_a_waiting_job_exits_when_neoctl_is_gone(site: Installation) -> None:
+    site.commit(b'monday')
+    site.back_up()
+    site.commit(b'mistake')
+    job = subprocess.Popen(
+        [sys.executable, '-u', '-m', backup_job.__name__, site.location, '-f', site.conf,
+         '--in-place', '--wait=inf'],
+        stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
+    assert job.stdin and job.stdout
+    try:
+        assert any(line.startswith(WAITING.partition('(')[0]) for line in job.stdout)
+        job.stdin.close()
+        job.stdout.close()
+        job.wait(5)
+    finally:
+        job.kill()
+        job.wait()
 
 
 # -- room -----------------------------------------------------------------------------------------

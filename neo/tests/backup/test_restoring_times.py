@@ -12,7 +12,7 @@ from ...backup.store.file_format import START
 from ...cluster.ids import moment, tid_at
 from ..advice import advised
 from ..daemons import wait_for
-from .installation import Installation, undoing
+from .installation import Installation, damage, file_of, undoing
 from .sites import Contents, Site, succeeds
 
 pytestmark = pytest.mark.release
@@ -148,3 +148,31 @@ def test_a_continuous_backup_keeps_its_end_recent(single: Site,
     # The pause after a file must not hold that up.
     single.follow_with(should_stop, interval=3600)
     wait_for(lambda: has_passed(times[-2]), 'the end is recorded')
+
+
+def test_a_time_of_a_new_cluster_is_found_in_its_first_backup(site: Installation) -> None:
+    site.commit(b'monday')
+    site.back_up()
+    site.replace()
+    site.restore_in_place()
+    site.commit(b'tuesday')
+    at, wanted = now(site)
+    site.commit(b'mistake')
+    said = site.restore_in_place(at)
+    assert site.contents() == wanted, said
+
+
+def test_a_later_cluster_that_lacks_a_blob_does_not_supply_the_state(site: Installation) -> None:
+    site.commit(b'monday')
+    at, wanted = now(site)
+    site.commit(b'tuesday')
+    site.back_up()
+    blob = file_of(site, b'monday')
+    intact = damage(blob)
+    site.replace()
+    site.restore_in_place('--lost-blobs')
+    site.back_up()
+    earlier, = site.folder.glob('earlier-*')
+    (earlier / blob.relative_to(site.folder)).write_bytes(intact)
+    said = site.restore_in_place(at)
+    assert site.contents() == wanted, said

@@ -177,3 +177,13 @@ def make_silent(backup: Path) -> None:
 
 def files_of(backup: Path) -> set[str]:
     return {str(path.relative_to(backup)) for path in backup.rglob('*')}
+
+
+def lost_site(new_server, backup, name='lost', **variables):
+    """Return a stopped server whose backup has `page`."""
+    server = new_server(name, BACKUP=backup, **variables).start()
+    server.edit('page')
+    server.wait_backup()
+    server.stop()
+    make_silent(backup)
+    return server

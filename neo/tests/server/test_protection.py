@@ -53,3 +53,14 @@ def test_other_users_may_only_check_the_health(tmp_path):
             assert 'as root' in control.receive(caller)['error']
         control.send(caller, {'request': control.HEALTH})
         assert [request for _, request in listener.requests()] == [control.HEALTH]
+
+
+@pytest.mark.release
+def test_with_tls_a_certificate_for_the_advertised_name_suffices(new_server, backup, tmp_path):
+    folder = tmp_path / 'certificates'
+    server = new_server('volume', BACKUP=backup, ADVERTISE='db.invalid')
+    server.variables['BIND'] = '0.0.0.0:%d' % server.port
+    server.ctl('cert', 'init', '--dir', folder)
+    server.ctl('cert', 'node', 'db', '--host', 'db.invalid', '--dir', folder)
+    server.variables.update(CA=folder / 'ca.crt', CERT=folder / 'db.crt', KEY=folder / 'db.key')
+    server.start().wait_status('OK', 15)

@@ -4,12 +4,14 @@ from datetime import datetime, timezone
 
 import pytest
 
+from ...backup.access import Access
 from ...cluster.table.blob_settings import url_of
 from ...restoring.generations import Generations
+from ...restoring.places.directory import MOVING, SiteDirectory
 from ..advice import advised
 from ..buckets import new_prefix
 from ..daemons import wait_for
-from .servers import files_of, make_silent
+from .servers import files_of, lost_site, make_silent
 
 
 def at(time):
@@ -261,3 +263,41 @@ def test_a_new_site_opens_once_its_backup_directory_is_created(new_server, backu
     server.wait_status('For a new site, create that directory')
     missing.mkdir()
     server.edit('page')
+
+
+@pytest.mark.release
+def test_an_outdated_volume_is_refused_although_it_has_the_previous_key(new_server, backup,
+                                                                        tmp_path):
+    """The record is readable, and says "outdated".  A slow listing has the same effect."""
+    key = tmp_path / 'key'
+    key.write_text('0123456789abcdef' * 4)
+    old = lost_site(new_server, backup, ENCRYPTION_KEY=key)
+    new = new_server('new', BACKUP=backup, ENCRYPTION_KEY=key).start()
+    new.ctl('restore', '-y')
+    new.edit('new')
+    new.wait_backup()
+    new.stop()
+    key.write_text('fedcba9876543210' * 4)
+    old.start().wait_status('another volume has continued')
+    assert old.refuses_applications(), old.log()
+
+
+@pytest.mark.release
+def test_a_place_with_a_living_writer_is_not_free(new_server, backup):
+    """Production has yet to complete its first file."""
+    new_server('production', BACKUP=backup).start().wait_log('following cluster')
+    second = new_server('second', BACKUP=backup).start()
+    second.wait_status('this volume is new')
+    assert second.refuses_applications()
+
+
+@pytest.mark.release
+def test_a_backup_that_was_being_moved_is_no_empty_place(new_server, backup):
+    """A restore or an acceptance was killed before the rename in SiteDirectory.set_aside."""
+    lost_site(new_server, backup)
+    moving = backup / (MOVING % '0123abcd')
+    moving.mkdir()
+    SiteDirectory(str(backup), Access())._move_into(moving)
+    server = new_server('volume', BACKUP=backup).start()
+    server.wait_status('this volume is new')
+    assert server.refuses_applications()
