@@ -25,9 +25,50 @@ jobs:
               --running-in "$GITHUB_SERVER_URL/$GITHUB_REPOSITORY")
           echo "image=$image" >>"$GITHUB_OUTPUT"
 
+  # Each part of `make release-check`, and of its rehearsal, is a job of its own, so that a failed
+  # one can be repeated alone.  `applications` and `speed` are left out: on a shared runner, they
+  # would measure the neighbors.
   check:
+    name: ${{ matrix.part }}
+    strategy:
+      fail-fast: false
+      matrix:
+        part:
+          - release-check PARTS=workflows
+          - release-check PARTS=conda
+          - release-check PARTS=oldest-zodb
+          - release-check PARTS=newest-python
+          - release-check PARTS=sources
+          - release-check PARTS=mariadb-11.8
+          - release-check PARTS=posix
+          - release-check PARTS=plone-downloads
+          - release-check PARTS=gate
+          - release-check PARTS=simulation
+          - release-check PARTS=processes
+          - release-check PARTS=other-tests
+          - rehearsal PARTS=zeo
+          - rehearsal PARTS=install
+          - rehearsal PARTS=machines
+          - rehearsal PARTS=upgrade
+          - rehearsal PARTS=sites
+          - rehearsal PARTS=restore
+          - rehearsal PARTS=disaster
+          - rehearsal PARTS=lives
+          - rehearsal PARTS=mishaps
+          - rehearsal PARTS=growth
+          - rehearsal PARTS=guide
+          - rehearsal PARTS=bare
+          - rehearsal PARTS=containers
+          - rehearsal PARTS=stack
+          - rehearsal PARTS=stack-compose
+          - rehearsal PARTS=swarm
+          - rehearsal PARTS=kubernetes
+          - rehearsal PARTS=manifests
+          - rehearsal PARTS=systemd
+          - rehearsal PARTS=zeo-pip
+          - rehearsal PARTS=zeo-systemd
     runs-on: ubuntu-24.04
-    timeout-minutes: 360
+    timeout-minutes: 180
     # tests.yml explains this set-up.  The rehearsal's kubelets also need cgroups of their own.
     container:
       image: debian:12
@@ -42,7 +83,9 @@ jobs:
       - uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none
-      - run: make release-check
+      # Some parts rely on the programs that this installs.
+      - run: CI=true make .venv/.installed-test
+      - run: make ${{ matrix.part }}
 
   build:
     needs: check

@@ -7,6 +7,9 @@ from pathlib import Path
 
 import pytest
 
+from .rehearsal import runner
+from .release_check import PARTS
+
 ROOT = Path(__file__).parents[2]
 ADDRESS = 'https://github.com/Example/NEO'
 
@@ -59,3 +62,10 @@ def test_each_job_that_can_publish_needs_the_permit() -> None:
     # A condition such as always() could run a job after a refusal.
     assert not re.search(r'\b(if|continue-on-error):', workflow)
     assert 'secrets.' not in workflow
+
+
+def test_each_part_of_the_release_check_is_a_job_unless_it_measures_speed() -> None:
+    workflow = (ROOT / '.github/workflows/release.yml').read_text()
+    parts = re.findall(r'- release-check PARTS=(\S+)', workflow)
+    assert set(parts) == set(PARTS) - {'applications', 'speed', 'rehearsal'}
+    assert re.findall(r'- rehearsal PARTS=(\S+)', workflow) == runner.ALL
