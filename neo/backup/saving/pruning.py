@@ -2,6 +2,7 @@
 
 A pack *prunes* when it removes the metadata of transactions that have no record left.  Such a
 transaction may have deleted an object, and a backup that has not copied it would keep that object.
+See docs/design/backups.md, "Pruned transactions".
 """
 from ...cluster.ids import tid_text
 from ...protocol.types import StoredMetadata

@@ -1,4 +1,7 @@
-"""Choosing the branch of a backup that a cluster continues, or beginning a new one."""
+"""Choosing the branch of a backup that a cluster continues, or beginning a new one.
+
+docs/design/backup-forks.md has examples.
+"""
 from collections.abc import Callable
 
 from ...cluster.ids import tid_text
