@@ -40,7 +40,7 @@ SUPERSEDED = (REFUSED + 'another volume has continued the backup in %(place)s, s
 WATCHING = (REFUSED + 'this volume looks like an up-to-date snapshot. The site opens by itself once'
             ' the last writer of the backup in %(place)s has been silent for a minute')
 REFRESH = ('run `neobackup --restore --refresh` on the backup of production: see "Copy production'
-           ' to a laptop" in docs/replace-relstorage.md')
+           ' to a laptop" in docs/staging.md')
 STAGING = 'start this server with an empty volume and without a backup, and ' + REFRESH
 NOT_OWN = ('this site is NOT backed up, because it is not the writer of the backup in %(place)s.'
            ' Choose another place. If this is the real site, stop any other server, and run `neoctl'

@@ -7,7 +7,7 @@ from .pages import DOCS, links, text
 from .rehearsal.manual import Manual
 
 GUIDE = ['try-it.md', 'replace-relstorage.md', 'replace-zeo.md', 'alerts.md', 'backups.md',
-         'investigate.md', 'upgrades.md', 'emergencies.md', 'growing.md']
+         'investigate.md', 'upgrades.md', 'emergencies.md', 'lost-machine.md', 'growing.md']
 MAX_WORDS_BEFORE_COMMAND = 40
 DESTRUCTIVE = re.compile(r'\b(mv|rm|DROP|drop|truncate|pack|restore|uninstall)\s'
                          r'|--(delete|withdraw-ca|remove|reset|refresh)\b')

@@ -2,19 +2,24 @@
 something is pasted twice, and the site must still have its data."""
 import re
 import shlex
+import time
 
 from ..advice import advised
 from .lab import Lab, wait_until
+from .manual import is_for_container
 from .mishaps import SETTINGS, expect
+from .terminal import EXAMPLE_TIME, time_argument
 
-COPY = 'backups', 'Copy the backup off-site'
-DRILL = 'backups', 'Verify a backup', 1
-TO_FILESTORAGE = 'backups', 'Restore into a FileStorage'
-FULL_DISK = 'emergencies', 'The disk is full', 1
+COPY = 'backups', 'Copy the backup off-site', 1
+CHECK = 'backups', 'Verify a backup', 2
+DRILL = 'backups', 'Verify a backup', 3
+TO_FILESTORAGE = 'backups', 'Restore into a FileStorage', 1
+FULL_DISK = 'emergencies', 'The disk is full', 3
 LOST_DIRECTORY = 'emergencies', 'If neo-cluster is lost or stolen'
 DAMAGED = 'emergencies', 'The database is damaged'
-FETCH = 'emergencies', 'The disk or the machine is lost', 1
-RESTORE = 'emergencies', 'The disk or the machine is lost', 2
+REBUILD = 'lost-machine', 'Rebuild an installation'
+FETCH = 'lost-machine', 'Rebuild an installation', 1
+RESTORE = 'lost-machine', 'Rebuild an installation', 2
 BLOB_DISK = 'operations', 'Put blobs on another disk'
 MOVE = 'operations', 'Move to other machines or disks'
 DATA = '/var/lib/neo/main'
@@ -91,11 +96,16 @@ def rehearse(lab: Lab) -> None:
     _back_up(site)
     _go_back(site)
     _change_keys(site)
+    _type_the_rest(site)
     site.paste_twice(*FULL_DISK)
     site.expect_data()
     _move_files(site)
     _lose_files(site)
+    _lose_the_machine(site)
     _lose_the_disk(site)
+    # The part `zeo` runs the blocks about ZEO's file.
+    lab.manual.expect_used(lambda script: not is_for_container(script)
+                           and '/srv/plone/var' not in script)
 
 
 def _get_an_alert(site: Site) -> None:
@@ -109,7 +119,7 @@ def _get_an_alert(site: Site) -> None:
 
 def _back_up(site: Site) -> None:
     site.back_up()
-    site.lab.follow(site.machine, 'emergencies', 'The backup fails, or is damaged')
+    site.lab.follow(site.machine, 'emergencies', 'The backup fails, or is damaged', 1)
     site.paste_twice(*COPY)
     site.paste_twice(*DRILL)
     site.paste_twice(*TO_FILESTORAGE, replace={" --at '2026-12-19 22:00 +01:00'": ''})
@@ -132,6 +142,35 @@ def _go_back(site: Site) -> None:
     output = site.neoctl(undo, '-y')
     expect('is restored and compared: 1 transaction added' in output, output)
     site.type('neoctl resume -y')
+    site.expect_data()
+
+
+def _type_the_rest(site: Site) -> None:
+    """Run the blocks that need no accident."""
+    lab, machine = site.lab, site.machine
+    lab.follow(machine, 'backups', 'Back up and restore', 1)
+    lab.follow(machine, 'emergencies', 'Emergencies', 1)
+    lab.follow(machine, 'emergencies', 'The disk is full', 2)
+    lab.follow(machine, 'emergencies', 'Somebody deleted content', 1)
+    site.back_up()
+    lab.follow(machine, 'emergencies', 'The backup has diverged', 1)
+    lab.follow(machine, *CHECK)
+
+    evening = int(time.time())
+    # A time includes the whole of its second.
+    wait_until(lambda: expect(time.time() > evening + 1, 'the evening has not passed'))
+    for block in (('backups', 'Restore a backup', 1),
+                  ('emergencies', 'The site must go back to last night', 2)):
+        site.expect_data()
+        command, = lab.manual.block(*block)
+        site.type(command.replace(EXAMPLE_TIME, time_argument(evening)) + ' -y')
+        site.forget_edit()
+    site.type('neoctl resume -y')
+    site.expect_data()
+    site.back_up()
+    command, = lab.manual.block('backups', 'Restore one object', 1)
+    site.type(command.replace('0x1a2b', '0x0').replace(EXAMPLE_TIME, time_argument(evening)))
+    site.forget_edit()
     site.expect_data()
 
 
@@ -180,6 +219,30 @@ def _lose_files(site: Site) -> None:
     expect(site.type('sha256sum /var/lib/neo/damaged/storage.sqlite') == database,
            'the damaged database was replaced')
     site.expect_data()
+
+
+def _lose_the_machine(site: Site) -> None:
+    """Only the vault is left.  The edit after the last copy is lost, as the page says."""
+    lab = site.lab
+    site.back_up()
+    site.paste_twice(*COPY)
+    site.expect_data()
+    site.forget_edit()
+    site.machine = machine = lab.machine('db1', [lab.with_packages('git rsync')])
+    machine.run('kill $(cat /run/sshd.pid)')
+    lab.follow(machine, 'lost-machine', 'The machine is lost')
+    lab.follow(machine, *REBUILD)
+    lab.follow(machine, *FETCH)
+    lab.follow(machine, *RESTORE, replace={'--in-place': '--in-place -y'})
+    site.type('python3 -m venv --without-pip /opt/app')
+    lab.follow(machine, *REBUILD, 3, replace={'--user plone': '--user root',
+                                              '/srv/plone/.venv': '/opt/app'})
+    site.expect_data()
+    site.type('neoctl resume -y')
+    site.back_up()
+    site.paste_twice(*COPY)
+    expect(site.vault.run('ls neo-copy/main') == machine.run('ls ' + BACKUP),
+           'the vault lacks the new backup')
 
 
 def _lose_the_disk(site: Site) -> None:

@@ -235,7 +235,7 @@ class Lab:
                     replace: dict[str, str] | None = None) -> int:
         """Paste a whole block into a shell that continues after a failure, as an operator's does.
         Return the block's status, or raise Failure if it has closed the shell."""
-        script, = self.adapt([self.manual.scripts(page, heading)[number]], replace)
+        script, = self.adapt([self.manual.script(page, heading, number)], replace)
         output = self.type(machine, ['set +e\n%secho "the shell is open: $?"' % script])
         _, is_open, status = output.rpartition('the shell is open: ')
         if not is_open:

@@ -9,6 +9,7 @@ HEADING = re.compile(r'^#+ (.+)$|^(\w.*)\n[=-]{3,}$', re.M)
 FENCED = r'^ *```(?P<language>\w*)\n(?P<fenced>(?s:.*?))^ *```$'
 INDENTED = r'(?<!code:: diff\n\n)(?<=\n\n)(?P<indented>(?: {4,}\S.*\n)+)'
 BLOCK = re.compile(FENCED + '|' + INDENTED, re.M)
+RECOVERY = 'backups', 'emergencies', 'lost-machine'     # pages whose blocks must all be run
 PROMPT = re.compile(r'\w+\$ ')
 
 
@@ -58,6 +59,11 @@ class Manual:
         self.used.add((page, heading, number))
         return blocks[number]
 
+    def script(self, page: str, heading: str, number: int = 0) -> str:
+        """Return the text of a block, as it is pasted or saved."""
+        self.block(page, heading, number)
+        return self.scripts(page, heading)[number]
+
     def quoted(self, page: str, heading: str, start: str) -> str:
         """Return the first command that begins with `start`, among those in the running text."""
         prose = BLOCK.sub('', self.section(page, heading))
@@ -73,6 +79,19 @@ class Manual:
         return [heading for heading in headings[:headings.index(before)]
                 if any((page, heading, number) not in self.used
                        for number in range(len(self.blocks(page, heading))))]
+
+    def expect_used(self, is_meant: Callable[[str], object]) -> None:
+        """Raise Failure unless the part has run each block of RECOVERY whose text `is_meant`."""
+        forgotten = ['"%s" of %s, block %d' % (heading, page, number)
+                     for page in RECOVERY for heading in self.sections(page)
+                     for number, script in enumerate(self.scripts(page, heading))
+                     if is_meant(script) and (page, heading, number) not in self.used]
+        if forgotten:
+            raise Failure('the part has not run ' + '; '.join(forgotten))
+
+
+def is_for_container(script: str) -> bool:
+    return bool(re.search('docker|STACK', script))
 
 
 def sides(diff: str) -> tuple[str, str]:

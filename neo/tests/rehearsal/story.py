@@ -151,7 +151,7 @@ def restore(lab: Lab) -> None:
             site.type(['ssh db3 mkdir -p /srv/backup', 'scp -qr off-site db3:' + BACKUP,
                        lab.manual.quoted('advanced-backups', 'Restore from a directory',
                                          'neoctl deploy')])
-            lab.follow(lab.machines['db3'], 'backups', 'Restore a backup',
+            lab.follow(lab.machines['db3'], 'backups', 'Restore a backup', 1,
                        replace={"--at '2026-12-19 22:00 +01:00'": '-y'})
             site.on('zope', 'supervisorctl start zope')
         site.traffic.verify()
@@ -211,7 +211,7 @@ def _continue_backup(site: Site) -> None:
     """Add to the branch that the other release wrote last, and compare it with the cluster."""
     site.traffic.check()
     site.back_up()
-    check, = site.lab.manual.block('backups', 'Verify a backup')
+    check, = site.lab.manual.block('backups', 'Verify a backup', 2)
     site.expect(HOSTS[-1], check, 'branch 1 equals cluster main')
 
 

@@ -11,6 +11,7 @@ from .mishaps import expect
 
 DIALOG = '/run/dialog'
 KEYBOARD = '/run/keyboard'
+EXAMPLE_TIME = "'2026-12-19 22:00 +01:00'"       # as the manual writes it after `--at`
 
 
 def time_argument(moment: float) -> str:

@@ -209,7 +209,7 @@ class Traffic:
                 threading.Thread(target=self._act, args=('reads', self._reads, threading.Lock())))
 
     def __enter__(self) -> 'Traffic':
-        self._wait_for_site()
+        self.wait_for_site()
         self.call(*self._writes, *self._reads)
         for thread in self._threads:
             thread.daemon = True
@@ -252,7 +252,7 @@ class Traffic:
         self.call(lambda: found.extend(filter(self.ledger.shows, edits)))
         return found
 
-    def _wait_for_site(self) -> None:
+    def wait_for_site(self) -> None:
         wait_until(lambda: self.call(lambda: self.ledger.request('GET', '')))
 
     def check(self) -> None:
@@ -280,7 +280,7 @@ class Traffic:
         """Let requests fail, until the site answers again after this block."""
         self._next_phase('writes', 'reads')
         yield
-        self._wait_for_site()
+        self.wait_for_site()
         self._next_phase('writes', 'reads')
 
     @contextmanager

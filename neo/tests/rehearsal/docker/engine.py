@@ -13,7 +13,8 @@ from ..podman import base_system
 from . import cgroups
 from .internet import Internet, with_packages
 
-PACKAGES = 'docker.io docker-cli docker-buildx docker-compose iptables git make socat curl openssl'
+PACKAGES = ('docker.io docker-cli docker-buildx docker-compose iptables git make socat curl openssl'
+            ' rsync')
 PROJECT = '/srv/project'
 LOG = '/var/log/dockerd.log'
 START = '''

@@ -13,8 +13,10 @@ class ComposeSite(Site):
 
     example = 'Edit the file for Compose'
     secret_block = 2
+    is_swarm = False
     stop_backends = 'docker compose stop'
-    restart_server = 'docker compose restart'
+    restart_server = 'docker compose restart neo'
+    restart_backends = 'docker compose restart backend'
 
     @property
     def path(self) -> str:

@@ -5,7 +5,7 @@ from ..lab import wait_until
 from ..mishaps import expect
 from ..traffic import Traffic
 from .node import MOUNT_BACKUP, RECORD_EVENTS
-from .site import PAGE, RESTORE, Site
+from .site import Site
 
 ALERTS = 'alerts'
 CHAT = 'Send alerts to a chat or pager'
@@ -61,6 +61,7 @@ def boot_without_the_disk(site: Site, traffic: Traffic) -> None:
     site.lab.say('the chat has:\n' + internet.chat())
     expect(not site.ask('ls /srv/backup'), 'a backup has begun on the wrong disk')
 
-    site.type(MOUNT_BACKUP, site.lab.manual.quoted(PAGE, RESTORE, site.restart_server))
+    site.type(MOUNT_BACKUP)
+    site.restart(site.restart_server)
     site.expect_ok()
     site.wait_for_backup(site.last_tid())

@@ -10,8 +10,9 @@ from ..manual import sides
 from ..mishaps import expect
 from ..traffic import Ledger, Traffic
 from .restores import OBSERVATION
-from .site import BACKUP, PAGE, Site
+from .site import BACKUP, Site
 
+PAGE = 'staging'
 LAPTOP = 'Copy production to a laptop'
 STAGING = 'Copy production to staging'
 PORT = 8081
@@ -33,7 +34,7 @@ def laptop(site: Site, traffic: Traffic) -> None:
         site.wait_for_backup(expected)
         # A file may vanish while the backup runs.
         wait_until(lambda: site.type('rm -rf production; cp -a %s production' % BACKUP))
-    site.follow(LAPTOP)
+    site.run(PAGE, LAPTOP)
     found, = re.findall(r'last_tid = (\S+)', site.type('docker exec neo neoctl print ids'))
     # A visitor's first view of a scale is a commit too.
     expect(found >= expected, 'the copy ends at %s, before %s' % (found, expected))

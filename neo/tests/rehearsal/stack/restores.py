@@ -1,13 +1,18 @@
 """The site is restored from its continuous backup, after one accident or another."""
 import math
 import time
+from collections.abc import Iterator
+from contextlib import contextmanager
 
 from ..lab import wait_until
 from ..mishaps import expect
-from ..terminal import time_argument
+from ..terminal import EXAMPLE_TIME, time_argument
 from ..traffic import Traffic
-from .site import BACKUP, PAGE, RESTORE, Site
+from .site import BACKUP, EMERGENCIES, Site
 
+LAST_NIGHT = EMERGENCIES, 'The site must go back to last night'
+LOST_VOLUME = EMERGENCIES, 'The volume is lost'
+DIVERGED = EMERGENCIES, 'The backup has diverged'
 LAST_SECONDS = 10.0             # before the loss of a volume, in which edits may be lost
 OBSERVATION = 25.0              # seconds in which a server would have written twice to the backup
 FILES = 'find %s -type f -printf "%%p %%s %%T@\\n" | sort' % BACKUP
@@ -25,10 +30,14 @@ def bad_night(site: Site, traffic: Traffic) -> None:
         wait_until(lambda: expect(time.time() > evening + 1, 'the evening has not passed'))
     traffic.call(lambda: ledger.request('DELETE', '/' + page, {}))
     traffic.check()
-    site.type('docker exec NEO neoctl log | grep DELETE_', 'docker exec NEO neoctl inspect 0x0')
+    manual = site.lab.manual
+    expect('DELETE_' in site.run(*LAST_NIGHT), 'the log lacks the deletion')
+    site.type('docker exec NEO neoctl inspect 0x0')
+    restore, = manual.block(*LAST_NIGHT, 1)
+    expect([restore] == manual.block('backups', 'Restore a backup'), 'the two pages differ')
 
     with traffic.outage():
-        _restore(site, evening)
+        converse(site, restore.replace(EXAMPLE_TIME, time_argument(evening)))
         with traffic.without_edits():
             unwanted = ledger.forget_since(evening)
             site.deploy()
@@ -36,7 +45,7 @@ def bad_night(site: Site, traffic: Traffic) -> None:
             kept = traffic.shown(unwanted)
     expect(unwanted and not kept, 'the restore has kept %s' % kept)
     site.lab.say('the deletion and %d later edits are undone' % len(unwanted))
-    _resume(site)
+    converse(site, manual.quoted(*LAST_NIGHT, 'docker exec -it NEO neoctl resume'))
 
 
 def lost_volume(site: Site, traffic: Traffic) -> None:
@@ -93,32 +102,65 @@ def _give_volume(site: Site, which: str) -> None:
     site.deploy(wait=False)
 
 
-def _restore_latest(site: Site, traffic: Traffic, lost_at: float) -> None:
+@contextmanager
+def losing_since(site: Site, traffic: Traffic, moment: float) -> Iterator[None]:
+    """The block restores the site, and may lose the edits after that moment, but no others."""
     with traffic.without_edits():
-        at_risk = traffic.ledger.forget_since(lost_at - LAST_SECONDS)
-        _restore(site, None)
-        site.scale('backend', 0)
-        site.scale('backend', 2)
+        at_risk = traffic.ledger.forget_since(moment)
+        yield
+        traffic.wait_for_site()
         kept = traffic.shown(at_risk)
     for edit in kept:
         traffic.ledger.record(edit)
-    ages = ['%.1f s' % (lost_at - edit.acknowledged_at) for edit in at_risk if edit not in kept]
-    site.lab.say('of the %d edits of the last %d s, those of these ages are lost: %s'
-                 % (len(at_risk), LAST_SECONDS, ', '.join(ages) or 'none'))
-    _resume(site)
+    times = ['%.1f s' % (edit.acknowledged_at - moment) for edit in at_risk if edit not in kept]
+    site.lab.say('of the %d edits at risk, those at these times after the limit are lost: %s'
+                 % (len(at_risk), ', '.join(times) or 'none'))
 
 
-def _restore(site: Site, moment: float | None) -> None:
-    command, = site.lab.manual.block(PAGE, RESTORE)
-    command = command.partition(' --at ')[0]
-    if moment:
-        command += ' --at ' + time_argument(moment)
-    _converse(site, command)
+def _restore_latest(site: Site, traffic: Traffic, lost_at: float) -> None:
+    manual = site.lab.manual
+    with losing_since(site, traffic, lost_at - LAST_SECONDS):
+        dialog = converse(site, *manual.block(*LOST_VOLUME))
+        if 'stop the applications now' in dialog:
+            site.deploy()
+        else:
+            site.restart(site.restart_backends)
+    converse(site, *manual.block(*LOST_VOLUME, 1))
 
 
-def _converse(site: Site, command: str) -> None:
-    site.converse(command, site.lab.manual.quoted(PAGE, RESTORE, site.stop_backends))
+def converse(site: Site, command: str) -> str:
+    return site.converse(command, site.lab.manual.quoted(*LAST_NIGHT, site.stop_backends))
 
 
-def _resume(site: Site) -> None:
-    _converse(site, site.lab.manual.quoted(PAGE, RESTORE, 'docker exec -it NEO neoctl resume'))
+def old_snapshot(site: Site, traffic: Traffic) -> None:
+    """The volume is rolled back twice.  The operator first wants the backup's data, and then the
+    volume's."""
+    with traffic.outage():
+        site.scale('neo', 0)
+        taken_at = time.time()
+        site.type('cp -a %s /srv/snapshot' % site.volume())
+        site.scale('neo', 1)
+    traffic.check()
+    with traffic.outage():
+        _restore_latest(site, traffic, _roll_back(site))
+    traffic.verify()
+    with traffic.outage():
+        _roll_back(site)
+        with losing_since(site, traffic, taken_at - LAST_SECONDS):
+            dialog = converse(site, site.lab.manual.quoted(*DIVERGED, 'docker exec -it'))
+            expect('The earlier backup is in' in dialog, dialog)
+            site.restart(site.restart_backends)
+    site.expect_ok()
+    site.wait_for_backup(site.last_tid())
+    site.run(*DIVERGED)
+    site.type('rm -r /srv/snapshot')
+
+
+def _roll_back(site: Site) -> float:
+    """Return the time at which the server has stopped."""
+    stopped_at = time.time()
+    site.scale('neo', 0)
+    site.type('find {0} -mindepth 1 -delete; cp -a /srv/snapshot/. {0}'.format(site.volume()))
+    site.scale('neo', 1)
+    site.wait_for_log('neo', 'applications are refused, because another volume has continued')
+    return stopped_at

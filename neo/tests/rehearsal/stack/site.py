@@ -17,7 +17,8 @@ from .node import PROXY, Event, read_events
 PAGE = 'replace-relstorage'
 SERVER = 'Prepare the server'
 IMAGE = "Prepare the backend's image"
-RESTORE = 'Back up and restore'
+EMERGENCIES = 'emergencies'
+TASKS = EMERGENCIES, 'Start and stop nodes'
 BACKUP = '/srv/backup/site'
 HEALTHY = 'health_status: healthy'
 
@@ -27,8 +28,10 @@ class Site(Stack):
 
     example = 'Edit the stack file for Swarm'       # the heading
     secret_block = 1
-    stop_backends = 'docker service scale'          # how the page's commands begin
-    restart_server = 'docker service update'
+    is_swarm = True
+    stop_backends = 'docker service scale'          # how the manual's commands begin
+    restart_server = 'docker service update --force STACK_neo'
+    restart_backends = 'docker service update --force STACK_backend'
 
     def __init__(self, swarm: Swarm, name: str, file: Any, port: int) -> None:
         super().__init__(swarm, name, file)
@@ -66,6 +69,14 @@ class Site(Stack):
 
     def follow(self, heading: str, number: int = 0) -> str:
         return self.type(*self.lab.manual.block(PAGE, heading, number))
+
+    def run(self, page: str, heading: str, number: int = 0) -> str:
+        """Run a block of another page."""
+        return self.type(*self.lab.manual.block(page, heading, number))
+
+    def restart(self, start: str) -> None:
+        """Type the command of the emergency page that begins with `start`."""
+        self.type(self.lab.manual.quoted(*TASKS, start) + ' >/dev/null')
 
     def write(self, files: dict[str, str]) -> None:
         for name, text in files.items():

@@ -4,9 +4,11 @@ import os
 from collections.abc import Callable
 
 from ..lab import Lab
+from ..manual import is_for_container
 from ..plone import PORT
 from ..traffic import Traffic
-from . import confinement, memory, monitoring, moves, neighbors, replacements, restores
+from . import (backups, confinement, emergencies, lost_machine, memory, monitoring, moves,
+               neighbors, replacements, restores)
 from .compose_site import ComposeSite
 from .node import open_node
 from .site import Site
@@ -26,12 +28,21 @@ STEPS: dict[str, Callable[[Site, Traffic], None]] = {
     'staging': neighbors.staging,
     'copied-file': neighbors.copied_file,
     'damage': restores.damage,      # its restore shows that no neighbor has become the default
+    'snapshot': restores.old_snapshot,
+    'off-site': backups.copy_off_site,
+    'verify': backups.verify,
+    'site-down': emergencies.look_and_restart,
+    'packs': emergencies.pack_and_stop_packs,
+    'bad-backup': emergencies.damage_and_lose_the_backup,       # this and the next need `off-site`
+    'lost-machine': lost_machine.from_the_copy,
+    'bucket': lost_machine.from_a_bucket,
     'confinement': confinement.confine,
     'long-outage': replacements.long_outage,
     'return': moves.return_to_relstorage,
 }
 # The others are about Swarm's rules, or do not depend on who starts the containers.
-COMPOSE_STEPS = 'alerts status-page reboot bad-night staging return'
+COMPOSE_STEPS = ('alerts status-page reboot bad-night staging off-site site-down lost-machine'
+                 ' bucket return')
 
 
 def under_swarm(lab: Lab) -> None:
@@ -56,3 +67,10 @@ def _rehearse(lab: Lab, kind: type[Site], usual_steps: str) -> None:
                 if 'neo' in site.file['services']:
                     site.expect_ok()
                 lab.say('requests so far: %s' % dict(traffic.counts))
+    if names == usual_steps.split():
+        lab.manual.expect_used(lambda script: is_for_container(script)
+                               and _is_for_compose(script) != kind.is_swarm)
+
+
+def _is_for_compose(script: str) -> bool:
+    return 'docker compose' in script or '/etc/neo-secrets/STACK ' in script
