@@ -35,7 +35,7 @@ def install_script(site: Site) -> None:
 
 def run_script(site: Site) -> None:
     """The vault must then have every file of transactions that was there before and after."""
-    site.lab.substitute('the off-site script is started by `run-parts`, instead of waiting for cron')
+    site.lab.substitute('`run-parts` starts the off-site script, in place of cron')
     listing = 'cd %s; ls *.neobackup'
     before = set(site.machine.run(listing % BACKUP).split())
     site.type(HOURLY)

@@ -75,7 +75,7 @@ def damage_and_lose_the_backup(site: Site, traffic: Traffic) -> None:
 def _delete_backup(site: Site) -> None:
     # The server may add a file meanwhile.
     wait_until(lambda: site.type('find %s -mindepth 1 -delete' % BACKUP))
-    wait_until(lambda: expect('its backup has vanished' in site.status()['why'], 'nobody is warned'))
+    wait_until(lambda: expect('backup has vanished' in site.status()['why'], 'nobody is warned'))
     site.refused(backups.HOURLY)
     site.lab.machines['vault'].run('ls %s/*.neobackup' % backups.COPY)
 
