@@ -1,0 +1,143 @@
+"""Servers of the previous release are upgraded under load, with the same settings, and go back."""
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, closing
+from pathlib import Path
+
+import pytest
+
+from ...client.Storage import Storage
+from ...local.process import Process
+from ...restoring.generations import Generations
+from ..daemons import DEADLINE
+from ..former import PREVIOUS, Releases
+from ..periods import History, Place, acknowledged, checkouts, history_of, point_after, up_to
+from ..process.clients import Bank
+from .servers import Server
+from .test_who_writes import HANDOVER, grown, wait_redundant
+
+pytestmark = pytest.mark.release
+
+
+class Site:
+    """One server of the previous release, or three that have grown as its manual says: only the
+    first has the backup.  To a `Bank`, this is a cluster, with clients of both releases."""
+
+    name = 'main'
+    daemons = ()
+
+    def __init__(self, stack: ExitStack, servers: list[Server], place: Place,
+                 directory: Path) -> None:
+        self._stack = stack
+        self.servers = servers
+        self.place = place
+        self.directory = directory
+        self.first = servers[0]
+        self.first.variables['BACKUP'] = place.location
+        for name, value in place.variables.items():
+            self.first.variables[name.removeprefix('NEO_')] = value
+        for server in servers:
+            server.checkout = checkouts()[0]
+        if len(servers) > 1:
+            self.masters = grown(servers)
+        else:
+            self.masters = str(self.first.start().variables['BIND'])
+        self._releases = Releases(PREVIOUS)
+        self._releases.upgraded.add('client0')
+
+    def client(self) -> Storage:
+        storage = Storage(self.masters, self.name, wait_timeout=DEADLINE)
+        return self._stack.enter_context(closing(storage))
+
+    def machine(self, number: int) -> None:
+        """The clients have no machines of their own."""
+
+    def process(self, name: str, module: str, *arguments: object, machine: None) -> Process:
+        process = Process(name, module, arguments, self.directory, self._releases).start()
+        self._stack.callback(process.kill)
+        return process
+
+    def history(self) -> History:
+        with closing(self.client()) as storage:
+            return history_of(storage)
+
+    @property
+    def location(self) -> str:
+        """Return where the backup is, and check that no second generation has begun."""
+        if not self.place.is_bucket:
+            assert not list(Path(self.place.location).glob('earlier-*'))
+            return self.place.location
+        generation, = Generations(self.place.location, self.place.access.endpoint).written
+        return generation.url
+
+    def last_saved(self) -> int:
+        return max(name.last for name in self.place.files(self.location))
+
+    def start(self, server: Server, checkout: Path) -> None:
+        server.checkout = checkout
+        server.start()
+        if len(self.servers) > 1:
+            wait_redundant(server)
+
+    def wait_backing_up(self) -> None:
+        self.first.wait_log('following cluster', HANDOVER)
+        for server in self.servers:
+            server.wait_status('OK', HANDOVER)
+
+    def switch(self, checkout: Path, stop: Callable[[Server], None] = Server.stop) -> None:
+        for server in self.servers:
+            stop(server)
+            self.start(server, checkout)
+        self.wait_backing_up()
+
+
+@pytest.fixture
+def site(request: pytest.FixtureRequest, new_server: Callable[..., Server],
+         tmp_path: Path) -> Iterator[Site]:
+    """The parameter is the number of servers, and the kind of place."""
+    count, kind = request.param.split('-')
+    servers = [new_server('server%d' % number, KEEP_HISTORY='7d') for number in range(int(count))]
+    with ExitStack() as stack:
+        yield Site(stack, servers, Place(kind, tmp_path), tmp_path)
+
+
+@pytest.mark.parametrize('site', ['1-directory', '1-bucket', '3-directory', '3-bucket'],
+                         indirect=True)
+def test_no_commit_is_lost_and_both_releases_restore_each_period(site: Site) -> None:
+    previous, present = checkouts()
+    clients = Bank(site, seed=0)
+    periods = []
+    # A bucket gets the last minute when its server stops, so the last period ends with a restart.
+    for checkout in present, previous, previous:
+        site.wait_backing_up()
+        periods.append(acknowledged(clients))
+        latest = acknowledged(clients)
+        for server in site.servers:
+            server.stop()
+            assert site.last_saved() >= latest
+            site.start(server, checkout)
+            clients.wait_everybody()
+    site.wait_backing_up()
+    clients.finish()
+    site.place.check_one_full_backup(site.location)
+    site.place.check_restores(site.location, site.history(), periods)
+
+
+@pytest.mark.parametrize('site, stop', [
+    ('1-directory', Server.kill), ('1-bucket', Server.stop), ('3-directory', Server.stop),
+], indirect=['site'])
+def test_each_release_undoes_a_restore_of_the_other(site: Site,
+                                                    stop: Callable[[Server], None]) -> None:
+    previous, present = checkouts()
+    clients = Bank(site, seed=0)
+    periods = [acknowledged(clients)]
+    for checkout in present, previous:
+        site.switch(checkout, stop)
+        periods.append(acknowledged(clients))
+    clients.wait_everybody()
+    clients.finish()
+    history = site.history()
+    for checkout, period in (present, 0), (previous, 2), (present, 1):
+        at, last = point_after(history, periods[period])
+        site.first.ctl('restore', '--in-place', at, '-y')
+        site.switch(checkout, stop)
+        assert up_to(site.history(), max(history)) == up_to(history, last)
