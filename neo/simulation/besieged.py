@@ -96,12 +96,19 @@ class Besieged(Run):
                 world.violation('the primary was deposed: %s' % world.reigns)
         super()._end()
 
+    def _await_threads(self) -> None:
+        self._wait_for_delayed_pack()
+        super()._await_threads()
+
     def _settle(self) -> None:
-        # A liar may have posed as a standby, for whose return a new primary delays a pack.
+        self._wait_for_delayed_pack()
+        super()._settle()
+
+    def _wait_for_delayed_pack(self) -> None:
+        """A liar may have posed as a standby, for whose return a new primary delays a pack."""
         primary = self.sim.primary()
         if primary is not None and primary.notes.read(WAITING_PACK):
             self._pass(STALLED)
-        super()._settle()
 
 
 def check_memory(world: Any) -> None:

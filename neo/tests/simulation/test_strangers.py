@@ -18,7 +18,7 @@ def test_everybody_else_is_served() -> None:
     answered = set()
     for seed in (4, 7, *range(13, 60)):     # each new packet changes what a seed does
         run = Besieged(seed, seconds=1)
-        assert not run().violations, 'see tools/fuzz --seed %d --trace' % seed
+        assert not run().violations, 'Besieged(%d, print, seconds=1)() replays it' % seed
         answered |= {kind for kind, _, what in run.strangers.counts if what == 'answered'}
         if seed >= 13 and len(answered) == 3:
             break
