@@ -17,6 +17,7 @@ from ZODB.POSException import POSKeyError
 from ZODB.serialize import ObjectWriter, referencesf
 from ZODB.utils import load_current, p64, z64
 
+from ..exception import SnapshotExpired
 from .transactions import RepairError, Restart, find
 
 # A tid, for the state just before it; the path of a restored Data.fs, with `blobs` beside it; or
@@ -32,7 +33,11 @@ def open_past(connection: Connection, past: Past | None) -> Iterator[Any]:
         yield past
     elif isinstance(past, int):
         with closing(connection.db().open(TransactionManager(), before=p64(past))) as earlier:
-            yield earlier
+            try:
+                yield earlier
+            except SnapshotExpired:     # its advice, to retry, cannot help here
+                raise RepairError('a pack has removed that time from the database: see "Take the'
+                                  ' past from a backup" in docs/investigate.md') from None
     else:
         path = os.fspath(past)
         if not os.path.isfile(path):

@@ -10,7 +10,7 @@ import pytest
 from persistent.mapping import PersistentMapping
 from ZODB.blob import Blob
 
-from ...client.repairs import RepairError
+from ...client.repairs import RepairError, recover_item
 from ...client.history.writers import Writers
 from ...protocol.limits import TOP_WRITERS
 from ..commands import run_command
@@ -93,6 +93,19 @@ def test_the_manual_recovers_a_deleted_folder(site: Site) -> None:
         exec(script, {'app': {'Plone': site.root['site']}})
     with site.root['site']['news'].file.open() as file:
         assert file.read() == b'content' and site.root['site']['later']
+
+
+def test_a_packed_folder_is_looked_for_in_the_backup(site: Site) -> None:
+    """With `keep-history`, a load from a packed time raises an error that advises a retry."""
+    site.ctl('set', 'keep-history', '7d', '-y')
+    site.root['site'] = PersistentMapping(news=Page())
+    site.commit()
+    del site.root['site']['news']
+    site.commit('anna', '/site/news/delete_confirmation')
+    deletion, = tids(site, '--grep', 'delete')
+    site.db.pack(time.time() + 1)
+    with pytest.raises(RepairError, match='Take the past from a backup'):
+        recover_item(site.root['site'], 'news', int(deletion, 16))
 
 
 def test_on_a_standby(site: Site) -> None:
