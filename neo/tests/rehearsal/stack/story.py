@@ -7,8 +7,8 @@ from ..lab import Lab
 from ..manual import is_for_container
 from ..plone import PORT
 from ..traffic import Traffic
-from . import (backups, confinement, emergencies, lost_machine, memory, monitoring, moves,
-               neighbors, replacements, restores)
+from . import (backups, confinement, emergencies, investigations, lost_machine, memory, monitoring,
+               moves, neighbors, replacements, restores)
 from .compose_site import ComposeSite
 from .node import open_node
 from .site import Site
@@ -22,6 +22,7 @@ STEPS: dict[str, Callable[[Site, Traffic], None]] = {
     'replace': replacements.replace,
     'hang': replacements.hang,
     'upgrade': replacements.upgrade,
+    'investigate': investigations.investigate,
     'bad-night': restores.bad_night,
     'lost-volume': restores.lost_volume,
     'laptop': neighbors.laptop,
@@ -41,8 +42,8 @@ STEPS: dict[str, Callable[[Site, Traffic], None]] = {
     'return': moves.return_to_relstorage,
 }
 # The others are about Swarm's rules, or do not depend on who starts the containers.
-COMPOSE_STEPS = ('alerts status-page reboot bad-night staging off-site site-down lost-machine'
-                 ' bucket return')
+COMPOSE_STEPS = ('alerts status-page reboot investigate bad-night staging off-site site-down'
+                 ' lost-machine bucket return')
 
 
 def under_swarm(lab: Lab) -> None:
