@@ -94,6 +94,7 @@ def rehearse(lab: Lab) -> None:
     site.expect_data()
     _get_an_alert(site)
     _back_up(site)
+    _investigate(site)
     _go_back(site)
     _change_keys(site)
     _type_the_rest(site)
@@ -123,6 +124,20 @@ def _back_up(site: Site) -> None:
     site.paste_twice(*COPY)
     site.paste_twice(*DRILL)
     site.paste_twice(*TO_FILESTORAGE, replace={" --at '2026-12-19 22:00 +01:00'": ''})
+
+
+def _investigate(site: Site) -> None:
+    """The page says that an installation types the container's `neoctl` commands without Docker."""
+    lab = site.lab
+    for heading in lab.manual.sections('investigate'):
+        for command, *_ in lab.manual.blocks('investigate', heading):
+            if command.startswith('docker exec NEO neoctl'):
+                site.type(command.removeprefix('docker exec NEO ').replace('0xf0d', '0x1'))
+    lab.follow(site.machine, 'investigate', 'Take the past from a backup', 3,
+               {" --at '2026-12-19 22:00 +01:00'": '', 'plone:': 'nobody:'})
+    read = ('import ZODB.FileStorage as module; module.FileStorage("/srv/past/Data.fs",'
+            ' read_only=True, blob_dir="/srv/past/blobs").load(bytes(8))')
+    site.type('runuser -u nobody -- /opt/app/bin/python -c %s' % shlex.quote(read))
 
 
 def _go_back(site: Site) -> None:

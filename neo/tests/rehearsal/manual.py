@@ -9,7 +9,8 @@ HEADING = re.compile(r'^#+ (.+)$|^(\w.*)\n[=-]{3,}$', re.M)
 FENCED = r'^ *```(?P<language>\w*)\n(?P<fenced>(?s:.*?))^ *```$'
 INDENTED = r'(?<!code:: diff\n\n)(?<=\n\n)(?P<indented>(?: {4,}\S.*\n)+)'
 BLOCK = re.compile(FENCED + '|' + INDENTED, re.M)
-RECOVERY = 'backups', 'emergencies', 'lost-machine'     # pages whose blocks must all be run
+# The pages whose blocks must all be run.
+RECOVERY = 'backups', 'emergencies', 'investigate', 'lost-machine'
 PROMPT = re.compile(r'\w+\$ ')
 
 
