@@ -117,7 +117,7 @@ def _restore(site: Site, traffic: Traffic, safe_until: float) -> None:
         site.run(*REBUILD, SWARM_DEPLOY if site.is_swarm else COMPOSE_DEPLOY)
         wait_until(lambda: site.ask(
             'docker inspect --format {{.State.Health.Status}} NEO | grep -x healthy'))
-        site.wait_for_log('backend', 'the application cannot start.*')
+        site.wait_for_log('backend', 'applications are refused, because this volume is new')
         dialog = site.converse(*manual.block(*REBUILD, RESTORE))
         expect('is restored and compared' in dialog, dialog)
         site.wait_until_converged()
