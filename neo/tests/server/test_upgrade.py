@@ -8,12 +8,14 @@ import pytest
 from ...client.Storage import Storage
 from ...local.process import Process
 from ...restoring.generations import Generations
-from ..daemons import DEADLINE
+from ..daemons import DEADLINE, wait_for
 from ..former import PREVIOUS, Releases
 from ..periods import History, Place, acknowledged, checkouts, history_of, point_after, up_to
 from ..process.clients import Bank
 from .servers import Server
-from .test_who_writes import HANDOVER, grown, wait_redundant
+from .test_who_writes import (HANDOVER, assert_one_generation, commit_and_save, grown,
+                              wait_redundant, writer_among)
+from .trio import Trio
 
 pytestmark = pytest.mark.release
 
@@ -72,6 +74,11 @@ class Site:
     def last_saved(self) -> int:
         return max(name.last for name in self.place.files(self.location))
 
+    def wait_first_backup(self) -> None:
+        """A stop saves the last commits only once the first backup is complete."""
+        wait_for(lambda: 'up to 0x' in self.first.ctl('print', 'summary'), 'the first backup',
+                 HANDOVER, interval=.3)
+
     def start(self, server: Server, checkout: Path) -> None:
         server.checkout = checkout
         server.start()
@@ -105,6 +112,7 @@ def site(request: pytest.FixtureRequest, new_server: Callable[..., Server],
 def test_no_commit_is_lost_and_both_releases_restore_each_period(site: Site) -> None:
     previous, present = checkouts()
     clients = Bank(site, seed=0)
+    site.wait_first_backup()
     periods = []
     # A bucket gets the last minute when its server stops, so the last period ends with a restart.
     for checkout in present, previous, previous:
@@ -129,6 +137,7 @@ def test_each_release_undoes_a_restore_of_the_other(site: Site,
                                                     stop: Callable[[Server], None]) -> None:
     previous, present = checkouts()
     clients = Bank(site, seed=0)
+    site.wait_first_backup()
     periods = [acknowledged(clients)]
     for checkout in present, previous:
         site.switch(checkout, stop)
@@ -141,3 +150,35 @@ def test_each_release_undoes_a_restore_of_the_other(site: Site,
         site.first.ctl('restore', '--in-place', at, '-y')
         site.switch(checkout, stop)
         assert up_to(site.history(), max(history)) == up_to(history, last)
+
+
+def test_a_site_that_has_grown_after_its_upgrade_goes_back(new_server: Callable[..., Server],
+                                                           backup: Path) -> None:
+    """As docs/upgrades.md says, only the server that writes the backup keeps that setting."""
+    previous, present = checkouts()
+    trio = Trio(new_server, BACKUP=backup)
+    first = trio.servers[0]
+    first.variables['MASTERS'] = None
+    first.checkout = previous
+    first.start().edit('alone')
+    first.wait_backup()
+    first.stop()
+    first.variables['MASTERS'] = trio.masters
+    first.checkout = present
+    trio.start().wait_redundant()
+    commit_and_save(trio.masters, backup, 'grown')
+
+    writer = writer_among(trio.servers)
+    for server in trio.servers:
+        if server is not writer:
+            server.stop()
+            server.variables.update(BACKUP=None, BACKUP_MAX_AGE='15min')
+            wait_redundant(server.start())
+    for server in trio.servers:
+        server.stop()
+        server.checkout = previous
+        wait_redundant(server.start())
+    commit_and_save(trio.masters, backup, 'back')
+    writer.wait_status('OK')
+    assert trio.names() == 'alone back grown'
+    assert_one_generation(backup)
