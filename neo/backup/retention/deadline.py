@@ -8,7 +8,7 @@ from ..source.source import State
 from ..store.branches import Branch, by_survey
 from ..store.directory import UNSWEPT, Directory
 from ..store.file_format import Erasure, Summary
-from .horizon import Horizon, age, facts_of, find_horizon, is_due, rolling_branch
+from .horizon import Horizon, age, expired_branches, facts_of, find_horizon, is_due, rolling_branch
 from .merging import LONG_GRACE, doubled
 from .unused_contents import is_in_doubt
 
@@ -105,13 +105,24 @@ def postponement(directory: Directory, state: State, keep: float,
                   ' every day')
     elif not any(last >= last_by_then
                  for _, last in find_horizon(directory, current, state, keep).chain):
-        reason = 'a branch from before a fork has not expired yet: see --list'
+        reason = _held_by_branch(directory, current, state, keep)
     elif _has_replaced_files(directory):
         reason = ('files that were replaced must be removed first, which waits for %d hours, and'
                   ' for restores and checks' % (LONG_GRACE / 3600))
     else:
         return None
     return 'the erasure of what packs have removed is postponed, because ' + reason
+
+
+def _held_by_branch(directory: Directory, current: Branch, state: State, keep: float) -> str:
+    """Say what ends the restriction that other branches put on the horizon."""
+    expired = expired_branches(directory, current, state, keep)
+    others = [branch for branch in directory.branches if branch is not current]
+    if others != expired:
+        return 'a branch from before a fork has not expired yet: see --list'
+    end = max([branch.end for branch in expired], default=0)
+    return ('the last pack has stopped before the end of an abandoned branch. Pack the cluster up'
+            ' to a time after %s' % utc(time_of(end)))
 
 
 def _overdue(branches: list[Branch], state: State, keep: float) -> int | None:

@@ -22,8 +22,8 @@ from neo.backup.retention.unused_contents import sweep
 from neo.backup.store.directory import Directory
 from neo.backup.store.entries import RECORD, TRANSACTION
 from neo.backup.store.errors import Damaged
-from neo.backup.store.file_format import Name
-from neo.cluster.ids import utc
+from neo.backup.store.file_format import Hole, Name
+from neo.cluster.ids import time_of, utc
 from neo.cluster.table.facts import Facts
 from neo.protocol.types import Incomplete
 
@@ -348,6 +348,25 @@ def test_a_kept_branch_postpones_the_erasure(folder: Directory) -> None:
     night(folder, 2, {1: b'anonymous'}, packed=2, **FORK)
     assert not run(folder, 30)
     assert 'before a fork' in warning(folder, 30)
+
+
+def test_an_expired_branch_postpones_the_erasure_until_a_pack_passes_its_end(
+        folder: Directory) -> None:
+    """The cluster was truncated from day 17 to day 10, and then packed up to day 15."""
+    fork = dict(branch=2, parent=1, fork=tid(10), history=b'later')
+    night(folder, 1, {1: SECRET})
+    night(folder, 10, {1: b'anonymous'}, after=1)
+    night(folder, 17, {2: b'mistake'}, after=10)
+    night(folder, 20, {2: b'B'}, after=10, holes=(Hole(tid(10) + 1, tid(20), False),), **fork)
+    night(folder, 22, {2: b'C'}, packed=15, after=20, **fork)
+    run(folder, 50)
+    assert holds(folder)
+    assert 'Pack the cluster up to a time after ' + utc(time_of(tid(17))) in warning(folder, 50)
+
+    night(folder, 51, {2: b'D'}, packed=18, after=22, **fork)
+    for day in 62, 63, 64:
+        run(folder, day)
+    assert not holds(folder)
 
 
 def test_an_unconfirmed_full_backup_is_reported(folder: Directory) -> None:
