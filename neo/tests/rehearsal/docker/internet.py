@@ -72,6 +72,11 @@ class Internet:
         return {'etc/apt/sources.list': 'deb [trusted=yes] http://%s/debs ./\n' % self.address,
                 'etc/pip.conf': PIP.format(address=self.address)}
 
+    def publish(self, commit: str) -> None:
+        """Let the repository's branch end at this commit, which it has already."""
+        self._machine.run('cd /srv/www/neo.git && git update-ref refs/heads/main %s'
+                          ' && git update-server-info' % commit)
+
     def start_chat(self) -> str:
         """Return a URL that takes messages."""
         self._machine.write(ALERTS, '')

@@ -13,6 +13,8 @@ class ComposeSite(Site):
 
     example = 'Edit the file for Compose'
     secret_block = 2
+    server_upgrade_block = 2
+    backend_upgrade_block = 1
     is_swarm = False
     stop_backends = 'docker compose stop'
     restart_server = 'docker compose restart neo'

@@ -3,7 +3,6 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from ..docker.stack import NEXT_RELEASE
 from ..lab import wait_until
 from ..mishaps import expect
 from ..traffic import Traffic
@@ -14,7 +13,7 @@ LONG_ABSENCE = 300.0
 
 
 @contextmanager
-def _unnoticed(site: Site, traffic: Traffic) -> Iterator[None]:
+def unnoticed(site: Site, traffic: Traffic) -> Iterator[None]:
     """The block makes Swarm replace the task. No request may fail, and no backend."""
     starts = len(site.events('neo', HEALTHY))
     stops = len(site.events('neo', 'kill', 'die'))
@@ -29,15 +28,15 @@ def _unnoticed(site: Site, traffic: Traffic) -> Iterator[None]:
 
 def replace(site: Site, traffic: Traffic) -> None:
     """Update the service, kill its task, and keep it away for nearly as long as is promised."""
-    with _unnoticed(site, traffic):
+    with unnoticed(site, traffic):
         old = site.container('neo')
         site.neo['environment']['UPDATED'] = 'yes'
         site.deploy()
         expect(site.node.inspect(old.name)['State']['ExitCode'] == 0, 'neo did not stop cleanly')
     start_time = site.events('neo', HEALTHY)[-1].time - site.events('neo', 'start')[-1].time
-    with _unnoticed(site, traffic):
+    with unnoticed(site, traffic):
         site.type('kill -KILL %d' % site.pid('neo'))
-    with _unnoticed(site, traffic):
+    with unnoticed(site, traffic):
         # The margin is for a start that takes longer than the first.
         start_at = time.monotonic() + HARMLESS_ABSENCE - start_time - 4
         site.scale('neo', 0)
@@ -56,15 +55,6 @@ def hang(site: Site, traffic: Traffic) -> None:
         wait_until(lambda: expect(len(site.events('neo', HEALTHY)) > starts, 'neo still hangs'))
         site.lab.say('neo was replaced after %.0f s' % (time.time() - began))
         site.wait_until_converged()
-
-
-def upgrade(site: Site, traffic: Traffic) -> None:
-    site.lab.substitute('the new tag is this commit with another version number')
-    site.type(NEXT_RELEASE % 'neo:next')
-    with _unnoticed(site, traffic):
-        site.neo['image'] = 'neo:next'
-        site.deploy()
-    expect('+next' in site.type('docker exec NEO neoctl --version'), 'the old release still runs')
 
 
 def long_outage(site: Site, traffic: Traffic) -> None:

@@ -28,6 +28,8 @@ class Site(Stack):
 
     example = 'Edit the stack file for Swarm'       # the heading
     secret_block = 1
+    server_upgrade_block = 1                        # of docs/upgrades.md
+    backend_upgrade_block = 0
     is_swarm = True
     stop_backends = 'docker service scale'          # how the manual's commands begin
     restart_server = 'docker service update --force STACK_neo'
@@ -109,6 +111,13 @@ class Site(Stack):
             # The command does not wait for the last old task, which gets 10 s to stop.
             wait_until(lambda: expect(len(self.containers('backend')) == self.backends,
                                       'an old backend still runs'))
+
+    def deploy_server(self, commands: list[str]) -> None:
+        """Deploy a change of `neo` with these commands."""
+        self.save()
+        self.lab.substitute('a deploy asks no registry')
+        options = '--resolve-image never --quiet --detach=false'
+        self.type(*[command.replace('--detach=false', options) for command in commands])
 
     def replacing_backends(self, traffic: Traffic) -> AbstractContextManager[None]:
         """Declare what the block's deploy costs the visitors."""

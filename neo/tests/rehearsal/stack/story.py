@@ -8,7 +8,7 @@ from ..manual import is_for_container
 from ..plone import PORT
 from ..traffic import Traffic
 from . import (backups, confinement, emergencies, investigations, lost_machine, memory, monitoring,
-               moves, neighbors, replacements, restores)
+               moves, neighbors, replacements, restores, upgrades)
 from .compose_site import ComposeSite
 from .node import open_node
 from .site import Site
@@ -21,7 +21,7 @@ STEPS: dict[str, Callable[[Site, Traffic], None]] = {
     'reboot': monitoring.boot_without_the_disk,
     'replace': replacements.replace,
     'hang': replacements.hang,
-    'upgrade': replacements.upgrade,
+    'upgrade': upgrades.upgrade,
     'investigate': investigations.investigate,
     'bad-night': restores.bad_night,
     'lost-volume': restores.lost_volume,
