@@ -41,7 +41,7 @@ FOLDER = ('BTree %s holds the items of a folder. Follow "Rebuild a folder" inste
 MISSING = 'See "Replace a missing object" in docs/troubleshooting.md.'
 ADD_PATH = 'To see what refers to it, and how to repair that, add --path.'
 LOST_BLOBS = ('A blob without a file raises NoBlobFile. See "Replace a lost file" in'
-              ' docs/investigate.md.')
+              ' docs/troubleshooting.md.')
 
 
 class Inspect(Query):

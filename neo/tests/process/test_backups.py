@@ -25,7 +25,7 @@ def test_the_commands(tmp_path: Path) -> None:
     page = text('backups.md') + text('advanced-backups.md')
     blocks = re.findall(r'^ *```sh\n(.*?)^ *```', page, re.S | re.M)
     # The rehearsal runs the scripts, the container's blocks, and those that begin with neoctl.
-    listing, to_file, one_object, comparison, drill, restore, first, preview, encrypted = [
+    listing, comparison, drill, to_file, one_object, restore, first, preview, encrypted = [
         dedent(block) for block in blocks
         if not block.startswith(('neoctl', '#!')) and not re.search('docker|STACK', block)]
     nightly, weekly = re.findall(r'^ *0 \d [*\d ]+ neo  (.*)', page, re.M)

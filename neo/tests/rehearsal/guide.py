@@ -13,7 +13,7 @@ from .terminal import EXAMPLE_TIME, time_argument
 COPY = 'backups', 'Copy the backup off-site', 1
 CHECK = 'backups', 'Verify a backup', 2
 DRILL = 'backups', 'Verify a backup', 3
-TO_FILESTORAGE = 'backups', 'Restore into a FileStorage', 1
+TO_FILESTORAGE = 'advanced-backups', 'Restore into a FileStorage', 1
 FULL_DISK = 'emergencies', 'The disk is full', 3
 LOST_DIRECTORY = 'emergencies', 'If neo-cluster is lost or stolen'
 DAMAGED = 'emergencies', 'The database is damaged'
@@ -129,8 +129,11 @@ def _back_up(site: Site) -> None:
 def _investigate(site: Site) -> None:
     """The page says that an installation types the container's `neoctl` commands without Docker."""
     lab = site.lab
-    for heading in lab.manual.sections('investigate'):
-        for command, *_ in lab.manual.blocks('investigate', heading):
+    sections = [('investigate', heading) for heading in lab.manual.sections('investigate')]
+    sections += [('troubleshooting', 'Find out what conflicts'),
+                 ('troubleshooting', 'Identify an object')]
+    for section in sections:
+        for command, *_ in lab.manual.blocks(*section):
             if command.startswith('docker exec NEO neoctl'):
                 site.type(command.removeprefix('docker exec NEO ').replace('0xf0d', '0x1'))
     lab.follow(site.machine, 'investigate', 'Take the past from a backup', 3,
@@ -183,7 +186,7 @@ def _type_the_rest(site: Site) -> None:
     site.type('neoctl resume -y')
     site.expect_data()
     site.back_up()
-    command, = lab.manual.block('backups', 'Restore one object', 1)
+    command, = lab.manual.block('advanced-backups', 'Restore one object', 1)
     site.type(command.replace('0x1a2b', '0x0').replace(EXAMPLE_TIME, time_argument(evening)))
     site.forget_edit()
     site.expect_data()

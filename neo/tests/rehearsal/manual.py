@@ -6,7 +6,7 @@ from collections.abc import Callable
 from .cache import Failure
 
 HEADING = re.compile(r'^#+ (.+)$|^(\w.*)\n[=-]{3,}$', re.M)
-FENCED = r'^ *```(?P<language>\w*)\n(?P<fenced>(?s:.*?))^ *```$'
+FENCED = r'^ *```(?P<language>\w*).*\n(?P<fenced>(?s:.*?))^ *```$'
 INDENTED = r'(?<!code:: diff\n\n)(?<=\n\n)(?P<indented>(?: {4,}\S.*\n)+)'
 BLOCK = re.compile(FENCED + '|' + INDENTED, re.M)
 # The pages whose blocks must all be run.

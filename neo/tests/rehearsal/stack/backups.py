@@ -64,7 +64,7 @@ def verify(site: Site, traffic: Traffic) -> None:
     site.wait_for_backup(site.last_tid())
     commands = [command.replace(EXAMPLE_TIME, time_argument(moment))
                 for heading in ('Restore into a FileStorage', 'Restore one object')
-                for command in manual.block(PAGE, heading)]
+                for command in manual.block('advanced-backups', heading)]
     # Any other object would undo an edit.
     output = site.type(*[command.replace('0x1a2b', '0x0') for command in commands])
     expect('Data.fs is restored and compared' in output, output)

@@ -16,6 +16,8 @@ PAGE = 'investigate'
 WHO = 'Find out who changed something'
 RECOVER = 'Recover a deleted folder'
 FROM_BACKUP = 'Take the past from a backup'
+CONFLICTS = 'troubleshooting', 'Find out what conflicts'
+IDENTIFY = 'troubleshooting', 'Identify an object'
 EXAMPLE_TID = '0x041ac49a2f0c1e00'
 EXAMPLE_TIME = "'2026-12-19 22:00 +01:00'"
 PROMPT = '>>> '
@@ -104,10 +106,10 @@ def _dialog(site: Site, script: str) -> str:
 
 
 def _look_around(site: Site) -> None:
-    """Run the other commands of the page."""
+    """Run the other commands of the page, and those to which it points."""
     manual = site.lab.manual
-    for heading in ('Investigate the data', 'Find out what grows', 'Find out what conflicts',
-                    'Find broken references'):
+    for heading in 'Investigate the data', 'Find out what grows', 'Find broken references':
         site.type(*manual.block(PAGE, heading))
-    inspect = site.lab.adapt(manual.block(PAGE, 'Identify an object'), {'0xf0d': '0x1'})
+    site.type(*manual.block(*CONFLICTS))
+    inspect = site.lab.adapt(manual.block(*IDENTIFY), {'0xf0d': '0x1'})
     expect('OFS.Application' in site.type(*inspect), "the object is not Zope's root")
