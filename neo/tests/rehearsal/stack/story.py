@@ -42,8 +42,8 @@ STEPS: dict[str, Callable[[Site, Traffic], None]] = {
     'return': moves.return_to_relstorage,
 }
 # The others are about Swarm's rules, or do not depend on who starts the containers.
-COMPOSE_STEPS = ('alerts status-page reboot investigate bad-night staging off-site site-down'
-                 ' lost-machine bucket return')
+COMPOSE_STEPS = ('alerts status-page reboot upgrade investigate bad-night staging off-site'
+                 ' site-down lost-machine bucket return')
 
 
 def under_swarm(lab: Lab) -> None:
