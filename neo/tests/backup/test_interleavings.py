@@ -7,7 +7,7 @@ import io
 import sys
 import threading
 from collections.abc import Callable, Iterator
-from concurrent.futures import Future, ThreadPoolExecutor
+from concurrent.futures import Future, ThreadPoolExecutor, wait
 from contextlib import ExitStack, closing
 from hashlib import sha256
 from itertools import count
@@ -205,7 +205,8 @@ class World:
         for actor in self._running:
             actor.allow(ALL)
         for actor in self._running:
-            failure = actor.done.exception(DEADLINE)
+            assert wait([actor.done], DEADLINE).done, stacks()
+            failure = actor.done.exception()
             if actor is not victim and 'another neobackup' not in str(failure):
                 actor.done.result()
         assert victim or not self.warnings

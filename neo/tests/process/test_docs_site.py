@@ -10,6 +10,7 @@ from .browser import Browser
 
 
 @pytest.mark.release
+@pytest.mark.timeout(1200)
 def test_the_search_finds_an_emergency(tmp_path: Path) -> None:
     pytest.importorskip('sphinx')
     site = tmp_path / 'site'

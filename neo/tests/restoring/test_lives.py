@@ -35,6 +35,7 @@ def test_many_lives() -> None:
 
 
 @pytest.mark.release
+@pytest.mark.timeout(1200)
 @pytest.mark.parametrize('first', range(2000, 20000, 2000))
 def test_very_many_lives(first: int) -> None:
     examine(range(first, first + 2000))

@@ -157,7 +157,10 @@ def test_on_a_shared_disk_the_backup_leaves_room_for_the_database(new_server, tm
         disk.resize(600 * MiB)
         assert server.names() == 'before meanwhile'
         server.wait_backup()
-        assert 'again and again' not in server.wait_status('WARNING: S1: disk nearly full')
+        # If the storage has started before the disk grew, a warning about its readers comes first.
+        status = server.wait_status('WARNING: S1: ')
+        assert 'disk nearly full' in status
+        assert 'again and again' not in status
         server.stop()
 
 

@@ -107,6 +107,7 @@ def site(request: pytest.FixtureRequest, new_server: Callable[..., Server],
         yield Site(stack, servers, Place(kind, tmp_path), tmp_path)
 
 
+@pytest.mark.timeout(1200)
 @pytest.mark.parametrize('site', ['1-directory', '1-bucket', '3-directory', '3-bucket'],
                          indirect=True)
 def test_no_commit_is_lost_and_both_releases_restore_each_period(site: Site) -> None:
