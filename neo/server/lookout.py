@@ -51,6 +51,14 @@ class Lookout:
             self._age = age_of(record)
             self._since = time.monotonic()
 
+    def _read_record_and_claims(self) -> None:
+        writer = self._site.writer
+        while True:
+            self._read_record()
+            writer.claims.ask(writer.key_of_turn(self.record), TurnRequest.ASK)
+            if self.record is None or not writer.is_overtaken(self.record):
+                return
+
     def look(self, description: DescribeCluster.Answer) -> Facts:
         """The order matters.  The data counts for a record that was there before and after it.  The
         claims come last, because the cluster notes each token before the backup gets it."""
@@ -59,11 +67,10 @@ class Lookout:
         self._read_record()
         began = time.monotonic()
         data = self._data_or_unknown(description)
-        self._read_record()
+        self._read_record_and_claims()
         record = self.record
         writer = self._site.writer
         claims = writer.claims
-        claims.ask(writer.key_of_turn(record), TurnRequest.ASK)
 
         # Somebody may have put the files of the site back.
         is_complete = description.last_tid and not is_restoring(description)

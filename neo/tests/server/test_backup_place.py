@@ -2,6 +2,7 @@
 import fcntl
 import os
 import select
+import shutil
 import signal
 import termios
 from contextlib import ExitStack, closing
@@ -11,15 +12,17 @@ import pytest
 from ...backup.store.directory import Directory
 from ...cluster.table.blob_settings import url_of
 from ...cluster.writer_claims import ALIVE
+from ...local.control import CONF
 from ...local.forked import fork
 from ...protocol.limits import MiB
 from ...restoring.places.interface import WRITER
 from ...server.acceptance import accept
 from ...server.backup_job import BackupJob
 from ...server.backup_place import BackupPlace, InUse
+from ...server.claims import Claims
 from ...server.lookout import Lookout
 from ...server.own_cluster import OwnCluster
-from ...server.right_to_write import BEAT, SILENCE
+from ...server.right_to_write import BEAT, SILENCE, Verdict, decide
 from ...server.settings import Backup
 from ...server.shared_disk import reserve_of
 from ...server.volume import Volume
@@ -175,6 +178,33 @@ def test_a_record_that_changes_while_the_data_is_compared_is_watched_anew(places
     facts = Lookout(copy, Volume(two_volumes[1]), cluster).look(cluster.description())
     assert facts.record == production.writer.read()
     assert facts.has_changed and facts.watched == 0 and facts.age < SILENCE
+
+
+@pytest.mark.parametrize('way', ['look', 'command'])
+def test_a_shared_directory_is_not_taken_for_a_mirror_while_another_member_takes_over(
+        places, two_volumes, backup, tmp_path, way):
+    """A takeover replaces the record three times in a row."""
+    writing = places[0]
+    member = tmp_path / 'member'
+    member.mkdir()
+    shutil.copy(os.path.join(two_volumes[0], CONF), member)
+    watching = BackupPlace(str(backup), None, str(member))
+
+    class Late(Claims):
+        def ask(self, *arguments, **options):
+            if not self.noted:
+                beat(writing)
+                beat(writing)
+            super().ask(*arguments, **options)
+
+    beat(writing)
+    watching.writer.claims = Late(str(member))
+    if way == 'look':
+        cluster = OwnCluster(two_volumes[0])
+        facts = Lookout(watching, Volume(str(member)), cluster).look(cluster.description())
+        assert decide(facts).verdict is Verdict.WAIT
+    else:
+        assert has_right(watching)
 
 
 @pytest.mark.release
