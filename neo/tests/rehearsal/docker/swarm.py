@@ -18,6 +18,8 @@ for name in $(docker ps --all --last 4 --format {{.Names}}); do
     docker logs --tail 40 $name
 done
 '''
+WANTED_TASKS = 'docker node ps --no-trunc --format {{.ID}} --filter desired-state=running '
+RUNNING_TASKS = '''docker ps --format '{{.Label "com.docker.swarm.task.id"}}' '''
 
 
 class Swarm:
@@ -65,6 +67,18 @@ class Swarm:
     def wait_until_down(self, name: str) -> None:
         wait_until(lambda: self.manager.machine.run(
             'docker node inspect --format {{.Status.State}} %s | grep -x down' % name))
+
+    def wait_until_back(self, name: str) -> None:
+        """Swarm gives up the tasks of a machine that is cut off. It may take over a minute to reach
+        that machine again, and only then replaces its containers."""
+        def check() -> None:
+            manager = self.manager.machine
+            manager.run('docker node inspect --format {{.Status.State}} %s | grep -x ready' % name)
+            wanted = manager.run(WANTED_TASKS + name).split()
+            running = self.nodes[name].machine.run(RUNNING_TASKS).split()
+            if not wanted or set(running) != set(wanted):
+                raise Failure('%s runs the tasks %s instead of %s' % (name, running, wanted))
+        wait_until(check)
 
     def cut_power(self, name: str) -> None:
         self.managers.remove(name)

@@ -49,6 +49,7 @@ def cut_off_the_writer(site: Site) -> None:
         with _backup_continuing(site, service):
             site.lab.type(node.machine, [rules.format('-I', others)])
         site.lab.type(node.machine, [rules.format('-D', others)])
+        site.swarm.wait_until_back(node.name)
         site.expect_redundancy()
     site.wait_for_backup(site.last_tid())
     expect(site.generations() == generations, 'the old writer has begun a new generation')
