@@ -6,12 +6,12 @@ from typing import Any
 
 from ZODB.blob import Blob
 from ZODB.Connection import Connection
-from ZODB.POSException import POSError, POSKeyError
+from ZODB.POSException import ConflictError, POSError, POSKeyError
 from ZODB.utils import p64
 
 from .item_copies import ItemCopy
 from .past import Past, open_past
-from .transactions import RepairError, find, number_of, opened
+from .transactions import ATTEMPTS, RepairError, find, number_of, opened
 
 LOGGER = logging.getLogger('neo.client')
 
@@ -21,7 +21,8 @@ def recover_item(container: Any, name: Any, past: Past) -> Any:
     references to other objects that still live lead to those.
 
     Zope's subscribers use the transaction of the thread, so this commits the container's own
-    transaction, with whatever else it has changed.  Raise RepairError.
+    transaction, with whatever else it has changed.  Without such changes, it retries after a
+    conflict.  Raise RepairError, or the last ConflictError.
     """
     connection = getattr(container, '_p_jar', None)
     if connection is None:
@@ -55,23 +56,7 @@ def recover_item(container: Any, name: Any, past: Past) -> Any:
         if item._p_oid in copy.missing:
             raise RepairError('the past lacks the object of %r too. Nothing was recovered'
                               % (name,))
-        if connection._needs_to_join:   # it has no changes
-            # The survey may have taken minutes, and all commits since then could conflict.
-            connection.newTransaction(None)
-            _check_absent(container, name)
-        try:
-            # Plone indexes during the commit, which therefore needs the site too.
-            with _as_manager(container) if is_zope else nullcontext():
-                if is_zope:
-                    container._setObject(name, copy.store(connection), set_owner=False)
-                    container._getOb(name).manage_changeOwnershipType(explicit=0)
-                else:
-                    container[name] = copy.store(connection)
-                connection.transaction_manager.get().note('recover %s' % (name,))
-                connection.transaction_manager.commit()
-        except BaseException:
-            connection.transaction_manager.abort()
-            raise
+        _commit_copy(copy, container, name, is_zope)
     with opened(connection.db()) as fresh:
         if name not in fresh.get(container._p_oid):
             raise RepairError('%r is absent after the commit' % (name,))
@@ -84,6 +69,40 @@ def recover_item(container: Any, name: Any, past: Past) -> Any:
                           ' delete it and use an earlier past, or see "Find broken references" in'
                           ' docs/investigate.md' % (name, len(missing), missing[0].hex()))
     return container[name]
+
+
+def _commit_copy(copy: ItemCopy, container: Any, name: Any, is_zope: bool) -> None:
+    """The site keeps running, so the commit can conflict with that of an editor."""
+    connection = container._p_jar
+    manager = connection.transaction_manager
+    if connection._needs_to_join:       # it has no changes
+        # The survey may have taken minutes, and all commits since then could conflict.
+        connection.newTransaction(None)
+    # A retry would lack the other changes of the transaction.
+    attempts = 1 if manager.get()._resources else ATTEMPTS
+    for attempt in range(1, attempts + 1):
+        try:
+            _check_absent(container, name)
+            _insert_and_commit(copy, container, name, is_zope)
+            return
+        except BaseException as error:
+            manager.abort()
+            if attempt == attempts or not isinstance(error, ConflictError):
+                raise
+        manager.begin()                 # only this lets a retry reserve its objects
+
+
+def _insert_and_commit(copy: ItemCopy, container: Any, name: Any, is_zope: bool) -> None:
+    connection = container._p_jar
+    # Plone indexes during the commit, which therefore needs the site too.
+    with _as_manager(container) if is_zope else nullcontext():
+        if is_zope:
+            container._setObject(name, copy.store(connection), set_owner=False)
+            container._getOb(name).manage_changeOwnershipType(explicit=0)
+        else:
+            container[name] = copy.store(connection)
+        connection.transaction_manager.get().note('recover %s' % (name,))
+        connection.transaction_manager.commit()
 
 
 def _check_absent(container: Any, name: Any) -> None:

@@ -13,6 +13,7 @@ from persistent.mapping import PersistentMapping
 from persistent.wref import WeakRef
 from transaction import TransactionManager
 from ZODB.blob import Blob
+from ZODB.POSException import ConflictError
 from ZODB.utils import u64
 
 from neo.client.repairs import RepairError, recover_item
@@ -276,6 +277,45 @@ def test_an_item_that_another_connection_has_added_meanwhile_stays(database: Dat
     with pytest.raises(RepairError, match='exists: rename or delete it first'):
         recover_item(wiki, 'news', past)
     assert database.tree()['news'].text == 'new'
+
+
+class Contested(PersistentMapping):
+    """An editor commits one of the `edits` whenever the recovery has inserted its item."""
+
+    edits: list[str] = []
+
+    def __setitem__(self, name: str, item: Any) -> None:
+        super().__setitem__(name, item)
+        if self.edits:
+            with self._p_jar.db().transaction() as connection:
+                PersistentMapping.__setitem__(connection.root.tree, self.edits.pop(0), 'edited')
+
+
+@pytest.mark.parametrize('edits, has_other_change, error', [
+    (list('abcd'), False, None),
+    (list('abcde'), False, ConflictError),
+    (['a'], True, ConflictError),
+    (['news'], False, RepairError)])
+def test_a_recovery_is_repeated_after_a_conflict_unless_that_would_lose_a_change(
+        database: Database, edits: list[str], has_other_change: bool, error: Any) -> None:
+    folder = database.add(Contested(news=Page(file=Blob(b'content'))))
+    past = database.now()
+    del folder['news']
+    database.commit()
+    if has_other_change:
+        database.connection.root.other = 'change'
+    Contested.edits = list(edits)
+    expected = dict.fromkeys(edits, 'edited')
+    if error:
+        with pytest.raises(error):
+            recover_item(folder, 'news', past)
+        assert dict(database.tree()) == expected
+    else:
+        recover_item(folder, 'news', past)
+        found = dict(database.tree())
+        with found.pop('news').file.open() as file:
+            assert file.read() == b'content'
+        assert found == expected
 
 
 def test_a_reference_to_a_replaced_parent_leads_to_its_successor(database: Database) -> None:
