@@ -11,6 +11,7 @@ from .zeo import BUILDOUT as PLONE_BUILDOUT
 from .zeo import CHECK, COMMIT_TO_ZEO, CONFIGURATION, MOVE, RETURN, SUMMARY, storage_wrapper
 
 SYSTEMCTL = {'supervisorctl': 'systemctl'}
+HAS_BACKED_UP_SINCE_BOOT = 'journalctl -b -u neobackup | grep Finished'
 # The site pins an older ZODB than NEO's own.
 VERSIONS = '[versions]\nZODB = 6.3\nZope = 6.2\n\n'
 BUILDOUT = VERSIONS + PLONE_BUILDOUT.replace('offline = true\n', '').replace(
@@ -100,6 +101,7 @@ def rehearse(lab: Lab) -> None:
     guest.type('systemctl disable zeo')
     guest.shut_down()
     guest.boot()
+    guest.wait_for(HAS_BACKED_UP_SINCE_BOOT)    # or that backup might get the edit to be removed
     site.expect_serving()
     summary = guest.type(SUMMARY)
     expect('keep-history 7 days, collect-every 1 day' in summary, summary)
