@@ -9,6 +9,7 @@ from ZODB.Connection import Connection
 from ZODB.POSException import ConflictError, POSError, POSKeyError
 from ZODB.utils import p64
 
+from ..exception import SnapshotExpired, TimelineChanged
 from .item_copies import ItemCopy
 from .past import Past, open_past
 from .transactions import ATTEMPTS, RepairError, find, number_of, opened
@@ -35,9 +36,7 @@ def recover_item(container: Any, name: Any, past: Past) -> Any:
         try:
             if is_zope:
                 # By its path, because the container may itself be a recovered copy.
-                old_container = earlier.root()['Application']
-                for step in container.getPhysicalPath()[1:]:
-                    old_container = old_container[step]
+                old_container = _by_path_of(container, earlier)
             else:
                 old_container = earlier.get(container._p_oid)
             item = old_container[name]
@@ -78,18 +77,48 @@ def _commit_copy(copy: ItemCopy, container: Any, name: Any, is_zope: bool) -> No
     if connection._needs_to_join:       # it has no changes
         # The survey may have taken minutes, and all commits since then could conflict.
         connection.newTransaction(None)
-    # A retry would lack the other changes of the transaction.
-    attempts = 1 if manager.get()._resources else ATTEMPTS
+    # A retry would lack what the caller has put into the transaction.
+    attempts = ATTEMPTS if _is_blank(manager.get()) else 1
     for attempt in range(1, attempts + 1):
         try:
+            if is_zope:
+                _check_in_place(container)
             _check_absent(container, name)
             _insert_and_commit(copy, container, name, is_zope)
             return
         except BaseException as error:
             manager.abort()
-            if attempt == attempts or not isinstance(error, ConflictError):
+            if attempt == attempts or not _is_ordinary_conflict(error):
                 raise
         manager.begin()                 # only this lets a retry reserve its objects
+
+
+def _is_blank(transaction: Any) -> bool:
+    hooks = [*transaction.getBeforeCommitHooks(), *transaction.getAfterCommitHooks()]
+    metadata = transaction.user, transaction.description, transaction.extension
+    return not (transaction._resources or hooks or any(metadata))
+
+
+def _is_ordinary_conflict(error: BaseException) -> bool:
+    """After a restore or a pack, the survey no longer holds."""
+    is_outdated = isinstance(error, TimelineChanged | SnapshotExpired)
+    return isinstance(error, ConflictError) and not is_outdated
+
+
+def _check_in_place(container: Any) -> None:
+    """Plone would index the item under a path that no longer exists."""
+    with suppress(KeyError):
+        if _by_path_of(container, container._p_jar)._p_oid == container._p_oid:
+            return
+    raise RepairError('the parent has been moved or deleted meanwhile. Nothing was recovered')
+
+
+def _by_path_of(container: Any, connection: Connection) -> Any:
+    """Return what that connection has in the place of a folder of Zope.  Raise KeyError."""
+    found = connection.root()['Application']
+    for step in container.getPhysicalPath()[1:]:
+        found = found[step]
+    return found
 
 
 def _insert_and_commit(copy: ItemCopy, container: Any, name: Any, is_zope: bool) -> None:

@@ -1,5 +1,8 @@
 """docs/investigate.md: what is pasted at the prompt of Zope brings back what was deleted."""
 import re
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from typing import Any
 
 import pytest
 import transaction
@@ -9,7 +12,7 @@ from OFS.Folder import Folder
 from Products.BTreeFolder2.BTreeFolder2 import BTreeFolder2
 from ZODB.utils import u64
 
-from ...client.repairs import recover_item
+from ...client.repairs import RepairError, recover_item
 from ...client.repairs.item_copies import _reachable
 from ..counting import calls_of
 from ..daemons import Cluster
@@ -29,6 +32,50 @@ def test_a_folder_comes_back() -> None:
         transaction.commit()
         exec(re.sub('0x[0-9a-f]{16}', '0x' + db.lastTransaction().hex(), script), {'app': app})
         assert app['Plone']['news'].title == 'of today'
+        db.close()
+
+
+class Indexed(Folder):
+    """Like Plone's items, it is entered into a catalog.  An editor commits one of `edits` first."""
+
+    edits: list[Callable[[Any], None]] = []
+
+    def manage_afterAdd(self, item: Any, container: Any) -> None:
+        self.getPhysicalRoot().indexed = self.getPhysicalPath()
+        if self.edits:
+            with ThreadPoolExecutor(1) as editor:
+                editor.submit(self._edit, self._p_jar.db(), self.edits.pop(0)).result()
+
+    @staticmethod
+    def _edit(db: ZODB.DB, edit: Callable[[Any], None]) -> None:
+        with db.transaction() as connection:
+            app = connection.root()['Application']
+            app.indexed = ()
+            edit(app)
+
+
+@pytest.mark.parametrize('is_parent_deleted', [False, True])
+def test_a_retry_reserves_its_objects_and_needs_the_parent(is_parent_deleted: bool) -> None:
+    with Cluster() as cluster:
+        db = ZODB.DB(cluster.client())
+        app = db.open().root()['Application'] = Application()
+        app._setObject('en', Folder('en'))
+        parent = app['en']
+        parent._setObject('news', Indexed('news'))
+        transaction.commit()
+        past = u64(db.lastTransaction()) + 1
+        parent._delObject('news')
+        transaction.commit()
+        if is_parent_deleted:
+            Indexed.edits = [lambda app: app._delObject('en')]
+            with pytest.raises(RepairError, match='the parent has been moved or deleted'):
+                recover_item(parent, 'news', past)
+            assert app.indexed == ()
+        else:
+            Indexed.edits = [lambda app: None] * 2
+            recover_item(parent, 'news', past)
+            assert app.indexed == ('', 'en', 'news')
+            assert db.storage.statistics()['reservations']['granted'] >= 1
         db.close()
 
 

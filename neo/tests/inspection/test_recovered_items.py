@@ -291,19 +291,29 @@ class Contested(PersistentMapping):
                 PersistentMapping.__setitem__(connection.root.tree, self.edits.pop(0), 'edited')
 
 
-@pytest.mark.parametrize('edits, has_other_change, error', [
-    (list('abcd'), False, None),
-    (list('abcde'), False, ConflictError),
-    (['a'], True, ConflictError),
-    (['news'], False, RepairError)])
+@pytest.mark.parametrize('edits, pending, error', [
+    (list('abcd'), '', None),
+    (list('abcde'), '', ConflictError),
+    (['a'], 'change', ConflictError),
+    (['a'], 'change elsewhere', ConflictError),
+    (['a'], 'hook', ConflictError),
+    (['a'], 'user', ConflictError),
+    (['news'], '', RepairError)])
 def test_a_recovery_is_repeated_after_a_conflict_unless_that_would_lose_a_change(
-        database: Database, edits: list[str], has_other_change: bool, error: Any) -> None:
+        database: Database, edits: list[str], pending: str, error: Any) -> None:
     folder = database.add(Contested(news=Page(file=Blob(b'content'))))
     past = database.now()
     del folder['news']
     database.commit()
-    if has_other_change:
+    manager = database.connection.transaction_manager
+    if pending == 'change':
         database.connection.root.other = 'change'
+    elif pending == 'change elsewhere':
+        ZODB.DB(None).open(manager).root.other = 'change'
+    elif pending == 'hook':
+        manager.get().addAfterCommitHook(print)
+    elif pending == 'user':
+        manager.get().user = 'admin'
     Contested.edits = list(edits)
     expected = dict.fromkeys(edits, 'edited')
     if error:
