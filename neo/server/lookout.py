@@ -12,7 +12,7 @@ from ..protocol.types import TurnRequest
 from .backup_place import FAILURES, BackupPlace, endpoint_in
 from .last_place import LastPlace, Sighting
 from .own_cluster import OwnCluster
-from .right_to_write import Data, Facts, Record, was_writer
+from .right_to_write import Data, Facts, Record, Turn, is_own, was_writer
 from .volume import Volume
 from .writer import age_of
 
@@ -52,11 +52,20 @@ class Lookout:
             self._since = time.monotonic()
 
     def _read_record_and_claims(self) -> None:
+        """The member with the turn may replace the record before the primary answers, even several
+        times.  So a record that does not fit the claims counts only if it is still there."""
         writer = self._site.writer
+        claims = writer.claims
+        self._read_record()
         while True:
+            record = self.record
+            claims.ask(writer.key_of_turn(record), TurnRequest.ASK)
+            if record is None or claims.turn is not Turn.OTHER:
+                return
+            if is_own(claims.of(record.site), record, must_be_last=True):
+                return
             self._read_record()
-            writer.claims.ask(writer.key_of_turn(self.record), TurnRequest.ASK)
-            if self.record is None or not writer.is_overtaken(self.record):
+            if self.record == record:
                 return
 
     def look(self, description: DescribeCluster.Answer) -> Facts:

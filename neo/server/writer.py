@@ -72,11 +72,11 @@ class Writer:
             return False
         with suppress(*NO_CLUSTER):     # the volume knows too, if it has been the writer
             self.claims.ask(record.site, TurnRequest.NONE)
-        if self.is_overtaken(record):
+        if self._is_overtaken(record):
             return self.is_own(self.read())
         return is_own(self.claims.of(record.site), record, self.may_be_other_disk(record))
 
-    def is_overtaken(self, record: Record) -> bool:
+    def _is_overtaken(self, record: Record) -> bool:
         """Return whether the record only looks like that of a mirror, because another member has
         replaced it while this one was asking for the claims."""
         claim = self.claims.of(record.site)

@@ -180,31 +180,59 @@ def test_a_record_that_changes_while_the_data_is_compared_is_watched_anew(places
     assert facts.has_changed and facts.watched == 0 and facts.age < SILENCE
 
 
-@pytest.mark.parametrize('way', ['look', 'command'])
-def test_a_shared_directory_is_not_taken_for_a_mirror_while_another_member_takes_over(
-        places, two_volumes, backup, tmp_path, way):
+class Member:
+    """Another member of the cluster on `volume`.  The `delays` happen before its requests for the
+    claims, one each."""
+
+    def __init__(self, volume, place, directory, delays):
+        class Late(Claims):
+            _member = 'another member'
+
+            def ask(self, *arguments, **options):
+                if delays:
+                    delays.pop(0)()
+                super().ask(*arguments, **options)
+
+        directory.mkdir()
+        shutil.copy(os.path.join(volume, CONF), directory)
+        self.site = BackupPlace(str(place), None, str(directory))
+        self.site.writer.claims = Late(str(directory))
+        self._volume = Volume(str(directory))
+        self._cluster = OwnCluster(volume)
+
+    def verdict(self):
+        lookout = Lookout(self.site, self._volume, self._cluster)
+        return decide(lookout.look(self._cluster.description())).verdict
+
+
+def beat_twice(site):
+    beat(site)
+    beat(site)
+
+
+@pytest.mark.parametrize('earlier_writer', [0, 1])
+def test_a_look_is_not_misled_while_another_member_takes_over(
+        places, two_volumes, backup, tmp_path, earlier_writer):
     """A takeover replaces the record three times in a row."""
-    writing = places[0]
-    member = tmp_path / 'member'
-    member.mkdir()
-    shutil.copy(os.path.join(two_volumes[0], CONF), member)
-    watching = BackupPlace(str(backup), None, str(member))
+    writer = places[0].writer
+    beat(places[earlier_writer])
+    delays = [lambda: writer.take_over(writer.read()), lambda: beat_twice(places[0])]
+    assert Member(two_volumes[0], backup, tmp_path / 'member', delays).verdict() is Verdict.WAIT
 
-    class Late(Claims):
-        def ask(self, *arguments, **options):
-            if not self.noted:
-                beat(writing)
-                beat(writing)
-            super().ask(*arguments, **options)
 
-    beat(writing)
-    watching.writer.claims = Late(str(member))
-    if way == 'look':
-        cluster = OwnCluster(two_volumes[0])
-        facts = Lookout(watching, Volume(str(member)), cluster).look(cluster.description())
-        assert decide(facts).verdict is Verdict.WAIT
-    else:
-        assert has_right(watching)
+@pytest.mark.parametrize('is_mirror', [False, True])
+def test_a_record_that_is_replaced_during_a_check_is_judged_again(
+        places, two_volumes, backup, tmp_path, is_mirror):
+    place = tmp_path / 'mirror' if is_mirror else backup
+
+    def go_on():
+        beat(places[0])
+        shutil.copytree(backup, tmp_path / 'mirror', dirs_exist_ok=True)
+        beat_twice(places[0])
+
+    go_on()
+    member = Member(two_volumes[0], place, tmp_path / 'member', [go_on])
+    assert has_right(member.site) is not is_mirror
 
 
 @pytest.mark.release
