@@ -121,6 +121,7 @@ def _get_an_alert(site: Site) -> None:
 def _back_up(site: Site) -> None:
     site.back_up()
     site.lab.follow(site.machine, 'emergencies', 'The backup fails, or is damaged', 1)
+    site.type(site.lab.manual.quoted(*COPY[:2], 'touch ' + BACKUP))
     site.paste_twice(*COPY)
     site.paste_twice(*DRILL)
     site.paste_twice(*TO_FILESTORAGE, replace={" --at '2026-12-19 22:00 +01:00'": ''})

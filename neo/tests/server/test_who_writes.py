@@ -11,6 +11,7 @@ from ...protocol.versions import NEO_2_8
 from ...server.right_to_write import SILENCE
 from .. import former
 from ..advice import advised
+from ..backup.handmade import fetch
 from ..daemons import wait_for
 from .servers import files_of, make_silent
 from .test_restores import at
@@ -158,6 +159,32 @@ def test_an_emptied_place_stays_empty_until_a_person_decides(new_server, backup,
     server.ctl(*accept, '-y')
     server.wait_backup()
     server.wait_status('OK')
+
+
+@pytest.mark.release
+def test_the_copy_comes_back_beside_the_full_backup_that_a_partial_deletion_has_begun(new_server,
+                                                                                      backup):
+    server = stopped_site(new_server, backup)
+    before = time.time()
+    server.start().edit('copied')
+    server.wait_backup()
+    (backup / 'mirrored').touch()
+    mirror = shutil.copytree(backup, backup.with_name('mirror'))
+    server.edit('later')
+    server.wait_backup()
+    for path in mirror.glob('*.neobackup'):
+        (backup / path.name).unlink()
+    (backup / 'mirrored').unlink()
+    server.wait_log('starting a new full backup')
+    server.edit('last')
+    server.wait_backup()
+    assert not (backup / 'mirrored').exists()
+
+    fetch(mirror, backup)
+    assert 'equals cluster main' in server.run('neobackup', '--check', backup, '-c', 'main')
+    server.ctl('restore', at(before), '-y')
+    assert server.names() == 'page'
+    assert (backup / 'mirrored').exists()
 
 
 @pytest.mark.release

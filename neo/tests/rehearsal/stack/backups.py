@@ -29,8 +29,13 @@ def install_script(site: Site) -> None:
     manual = site.lab.manual
     path = manual.quoted(*OFF_SITE, '/etc/cron.')
     site.machine.write(path, site.fill_in(manual.script(*OFF_SITE)))
+    mark(site)
     site.type('%s %s' % (manual.quoted(*OFF_SITE, 'chmod +x'), path))
     run_script(site)
+
+
+def mark(site: Site) -> None:
+    site.type(site.lab.manual.quoted(*OFF_SITE, 'touch /srv/backup/STACK'))
 
 
 def run_script(site: Site) -> None:

@@ -63,18 +63,24 @@ def damage_and_lose_the_backup(site: Site, traffic: Traffic) -> None:
 
     backups.run_script(site)
     traffic.check()
-    _delete_backup(site)
+    _delete_backup(site, traffic)
     site.run(*VANISHED)
     _expect_backup(site)
 
-    _delete_backup(site)
+    _delete_backup(site, traffic)
     site.converse(*manual.block(*VANISHED, 1))
     _expect_backup(site)
+    site.refused(backups.HOURLY)        # the new backup must not replace the copy unasked
+    backups.mark(site)
+    backups.run_script(site)
 
 
-def _delete_backup(site: Site) -> None:
-    # The server may add a file meanwhile.
-    wait_until(lambda: site.type('find %s -mindepth 1 -delete' % BACKUP))
+def _delete_backup(site: Site, traffic: Traffic) -> None:
+    """A file that the server adds meanwhile would make this a partial loss."""
+    with traffic.without_edits():
+        site.wait_for_backup(site.last_tid())
+        site.type('rm -f %s/*.neobackup' % BACKUP)
+        wait_until(lambda: site.type('find %s -mindepth 1 -delete' % BACKUP))
     wait_until(lambda: expect('backup has vanished' in site.status()['why'], 'nobody is warned'))
     site.refused(backups.HOURLY)
     site.lab.machines['vault'].run('ls %s/*.neobackup' % backups.COPY)
