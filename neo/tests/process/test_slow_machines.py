@@ -52,7 +52,10 @@ def test_a_storage_that_swaps_is_bypassed_unless_the_policy_is_off() -> None:
     with site() as (cluster, editor):
         sick = cluster.storages[1]
         with swapping(sick):
-            is_bypassed(cluster, editor, id_of(cluster, sick), 'likely cause is its process')
+            is_bypassed(cluster, editor, id_of(cluster, sick), ' on 127.0.0.1: ')
+            # A pause that begins during an fsync looks like a slow disk.  Later ones correct that.
+            wait_for(lambda: 'cause is its process' in health.check(cluster.describe())[1],
+                     'the cause')
         assert cluster.ctl('set', 'bypass-slow', 'false')[1] == 0
         wait_for(lambda: not health.bypassed(found := cluster.describe())
                  and not health.catching_up(found), 'it is up to date')
