@@ -186,7 +186,7 @@ def test_accepting_a_loss_keeps_the_later_history(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize('damage', ['DELETE FROM obj', pytest.param(
-    "UPDATE obj SET data = x'00'", marks=pytest.mark.long)], ids=['lost', 'corrupt'])
+    "UPDATE obj SET data = x'00'", marks=pytest.mark.release)], ids=['lost', 'corrupt'])
 def test_an_undo_whose_target_no_copy_has(site: Site, damage: str) -> None:
     target = site.commit({1: PICKLE + b'first'})
     changed = site.commit({1: PICKLE})

@@ -254,7 +254,7 @@ def test_backups_keep_what_they_have_and_complete_themselves(site: Operator, sto
     assert site.restored() == then
 
 
-@pytest.mark.long
+@pytest.mark.release
 @pytest.mark.parametrize('mode', ['--include-blobs', '--reference-blobs'])
 def test_follow_continues_once_it_is_forgotten(site: Operator, store: Store, mode: str) -> None:
     site.commit({0: b'root'})

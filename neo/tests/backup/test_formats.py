@@ -105,6 +105,7 @@ def test_neo_2_2_shares_a_backup_until_finalize(tmp_path: Path, key: bytes | Non
         assert site.restored(*options, '--at', hex(before))[1][2] == b'second'
 
 
+@pytest.mark.release
 def test_a_running_backup_changes_its_format_with_the_next_file(tmp_path: Path) -> None:
     with Cluster(admin=True, cluster_version='2.2') as cluster:
         site = Site(cluster, tmp_path)

@@ -59,7 +59,7 @@ def copy(tmp_path: Path) -> Iterator[HistoryCopy]:
 
 @pytest.mark.parametrize('error, printed', [
     (MigrationError, ATTEMPTS - 1), (GaveUp, 0),
-    pytest.param(SourcePacked, REMOVALS - 2, marks=pytest.mark.long)])
+    pytest.param(SourcePacked, REMOVALS - 2, marks=pytest.mark.release)])
 def test_failures_that_differ_each_time_end(copy: Any, error: type[Exception],
                                             printed: int) -> None:
     copy.source.error = error
@@ -127,6 +127,7 @@ def wait_for_line(process: Command, text: str) -> None:
     assert text in errors.read_text(), errors.read_text()
 
 
+@pytest.mark.release
 def test_more_blobs_than_the_temporary_directory_holds(store: Store, arguments: list[str],
                                                        disk: SmallDisk) -> None:
     upload(store, *[MiB] * 100, ROOM // 4, ROOM // 4, ROOM // 4)
@@ -145,6 +146,7 @@ def test_a_blob_that_the_temporary_directory_cannot_hold(
     succeed('neomigrate', *arguments)
 
 
+@pytest.mark.release
 def test_following_says_that_it_lacks_room(store: Store, arguments: list[str],
                                            disk: SmallDisk) -> None:
     upload(store, 1)
@@ -161,6 +163,7 @@ def test_following_says_that_it_lacks_room(store: Store, arguments: list[str],
     assert done.returncode == 128 + signal.SIGINT and 'has all' not in done.stdout
 
 
+@pytest.mark.release
 def test_following_outlasts_a_full_disk(store: Store, arguments: list[str],
                                         disk: SmallDisk) -> None:
     upload(store, 1)
@@ -205,6 +208,7 @@ def test_following_outlasts_an_outage(store: Store, arguments: list[str]) -> Non
     assert done.returncode == 0 and 'has all 3 transactions' in done.stdout, done.stderr
 
 
+@pytest.mark.release
 def test_a_cluster_that_is_named_by_a_uri_keeps_within_the_room(tmp_path: Path,
                                                                 disk: SmallDisk) -> None:
     with Store('cluster', tmp_path / 'source') as source, Cluster() as cluster:

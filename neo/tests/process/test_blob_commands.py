@@ -162,6 +162,7 @@ def test_the_probe_abandons_an_upload(store: faults.FaultyStore, method: str, pa
         assert not probe(client, 30) and not any(client.unfinished())
 
 
+@pytest.mark.release
 def test_a_move_outlasts_a_failed_request(site: Operator, store: faults.FaultyStore) -> None:
     """Its threads have nothing else to do, so no circuit breaker releases them."""
     site.use(new_prefix()._replace(endpoint=store.endpoint), '--above', '0')

@@ -108,6 +108,7 @@ def test_one_machine_replaces_a_revoked_primary(site: Site) -> None:
     site.wait_refused(set(), NodeState.RUNNING)
 
 
+@pytest.mark.release
 def test_revoked_and_expired_machines_stay_while_they_are_needed(site: Site) -> None:
     *revoked, last = site.primary_first()
     ids = {id for machine in MACHINES for id in site.ids(machine)}

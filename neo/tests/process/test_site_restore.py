@@ -130,6 +130,7 @@ def test_a_check_that_cannot_list_the_bucket_raises_the_alert(machines: Machines
     wait_for(lambda: not has_alert(), 'the end of the alert')
 
 
+@pytest.mark.release
 def test_an_application_commits_before_the_restore(machines: Machines) -> None:
     assert 'is writable' in machines.job('--probe')
     last = machines.application().commit({0: b'root 1'}, {1: b'a blob'})

@@ -31,11 +31,11 @@ def test_some_lives() -> None:
 
 @pytest.mark.long
 def test_many_lives() -> None:
-    examine(range(200, 2000))
+    examine(range(200, 500))
 
 
 @pytest.mark.release
 @pytest.mark.timeout(1200)
-@pytest.mark.parametrize('first', range(2000, 20000, 2000))
+@pytest.mark.parametrize('first', range(500, 20000, 2000))
 def test_very_many_lives(first: int) -> None:
     examine(range(first, first + 2000))

@@ -47,6 +47,7 @@ def on_a_terminal(address: str, typed: str, *arguments: str) -> tuple[str, int]:
         os.close(theirs)
 
 
+@pytest.mark.release
 def test_minutes_in_settings_that_delete_data(capsys: pytest.CaptureFixture[str]) -> None:
     with Cluster(admin=True) as cluster:
         address = str(cluster.admin_port)

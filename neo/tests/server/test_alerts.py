@@ -58,7 +58,7 @@ def test_a_failure_shows_until_a_test_succeeds(new_server: NewServer, tmp_path: 
         assert server.ctl('print', 'summary', '--check').startswith('OK')
 
 
-@pytest.mark.long
+@pytest.mark.release
 def test_a_working_channel_reports_the_broken_one(new_server: NewServer, tmp_path: Path,
                                                   backup: Path) -> None:
     with mail_server.server() as mailbox:
@@ -74,6 +74,7 @@ def test_a_working_channel_reports_the_broken_one(new_server: NewServer, tmp_pat
     assert (tmp_path / 'chat').read_text().count('\n') == 1
 
 
+@pytest.mark.release
 def test_staging_says_so_even_while_it_is_down(new_server: NewServer, tmp_path: Path,
                                                backup: Path) -> None:
     production = new_server('production', BACKUP=backup).start()

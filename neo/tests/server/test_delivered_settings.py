@@ -49,7 +49,8 @@ def working_in(directory: Path) -> list[str]:
 
 
 # -- quotes ---------------------------------------------------------------------------------------
-@pytest.mark.parametrize('form', ['"%s"', "'%s'", '%s\r\n'])
+@pytest.mark.parametrize('form', ['"%s"', pytest.param("'%s'", marks=pytest.mark.release),
+                                  pytest.param('%s\r\n', marks=pytest.mark.release)])
 def test_an_env_file_gives_a_clean_site(new_server: NewServer, backup: Path, tmp_path: Path,
                                         form: str, capfd: Output) -> None:
     server = new_server('volume', BACKUP=backup, SECRET_FILE=key_file(tmp_path, 'secret'),
@@ -67,6 +68,7 @@ def test_an_env_file_gives_a_clean_site(new_server: NewServer, backup: Path, tmp
     assert not list(tmp_path.glob('["\']*')) and 'quotes' not in capfd.readouterr().err
 
 
+@pytest.mark.release
 def test_a_new_site_gets_no_name_with_quotes(new_server: NewServer, backup: Path) -> None:
     server = new_server('volume', BACKUP=backup, CLUSTER='"main"')
     assert 'NEO_CLUSTER has quotes' in server.run('neoserver', status=2)
@@ -132,9 +134,10 @@ def test_a_staging_copy_on_2_8_needs_the_variable(new_server: NewServer, tmp_pat
 
 
 # -- keys and secrets -----------------------------------------------------------------------------
-@pytest.mark.parametrize('before, after, cause', [(None, 'one', 'is not encrypted'),
-                                                  ('one', 'two', 'a different key'),
-                                                  ('one', None, 'is encrypted')])
+@pytest.mark.parametrize('before, after, cause', [
+    ('one', 'two', 'a different key'),
+    pytest.param(None, 'one', 'is not encrypted', marks=pytest.mark.release),
+    pytest.param('one', None, 'is encrypted', marks=pytest.mark.release)])
 def test_a_changed_key_is_named(new_server: NewServer, backup: Path, tmp_path: Path,
                                 before: str | None, after: str | None, cause: str) -> None:
     server = new_server('volume', BACKUP=backup,
@@ -158,6 +161,7 @@ def test_a_changed_key_is_named(new_server: NewServer, backup: Path, tmp_path: P
     assert server.names() == 'page'
 
 
+@pytest.mark.release
 def test_a_key_in_place_of_its_file_is_not_shown(new_server: NewServer, backup: Path) -> None:
     server = new_server('volume', BACKUP=backup, ENCRYPTION_KEY=SECRET).start()
     said = [server.wait_status('NEO_ENCRYPTION_KEY'), server.log(),
@@ -198,7 +202,8 @@ def failing_directory_syncs(directory: Path, code: int) -> list[str]:
     return ['env', 'LD_PRELOAD=%s' % library, 'SYNC_ERRNO=%d' % code]
 
 
-@pytest.mark.parametrize('code', [errno.EINVAL, errno.ENOTSUP])
+@pytest.mark.parametrize('code', [errno.EINVAL,
+                                  pytest.param(errno.ENOTSUP, marks=pytest.mark.release)])
 def test_a_share_need_not_sync_directories(new_server: NewServer, backup: Path, tmp_path: Path,
                                            code: int) -> None:
     server = new_server('volume', BACKUP=backup)
@@ -251,7 +256,7 @@ def add_ipv4(server: Server, address: str) -> None:
     subprocess.run([*server.wrapper, 'sh', '-c', words], check=True)
 
 
-@pytest.mark.parametrize('link_local', [False, True])
+@pytest.mark.parametrize('link_local', [pytest.param(False, marks=pytest.mark.release), True])
 def test_a_network_with_only_ipv6(on_ipv6: Server, link_local: bool, capfd: Output) -> None:
     if link_local:
         add_ipv4(on_ipv6, '169.254.172.2/22')
@@ -272,6 +277,7 @@ def test_a_host_forwards_ipv6_to_a_container_without_it(on_ipv6: Server) -> None
     on_ipv6.start().wait_status('not backed up')
 
 
+@pytest.mark.release
 def test_a_name_with_only_ipv6_beside_ipv4(on_ipv6: Server) -> None:
     add_ipv4(on_ipv6, '10.83.0.1/24')
     on_ipv6.start().wait_log('set NEO_BIND to [::]:10000')

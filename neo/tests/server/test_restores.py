@@ -88,6 +88,7 @@ def test_a_volume_that_returns_after_a_restore_elsewhere_is_outdated(new_server,
     assert new.names() == 'new shared'
 
 
+@pytest.mark.release
 def test_copies_of_production_leave_its_backup_alone(new_server, backup, tmp_path):
     production = new_server('production', BACKUP=backup).start()
     production.edit('page')

@@ -127,6 +127,7 @@ PLANTS = {      # by complaint
 }
 
 
+@pytest.mark.release
 @pytest.mark.parametrize('complaint', PLANTS)
 def test_a_planted_bug_is_found(complaint: str) -> None:
     plot, likely, nodes = PLANTS[complaint]

@@ -37,7 +37,8 @@ def following(site: Site) -> Any:
     return summary.following(described(site))
 
 
-@pytest.mark.parametrize('seed', [1, 2, 10])
+@pytest.mark.parametrize('seed', [pytest.param(1, marks=pytest.mark.release),
+                                  pytest.param(2, marks=pytest.mark.release), 10])
 def test_seeds(seed: int) -> None:
     result = run_two_sites(seed)
     assert result.violations == []
@@ -86,6 +87,7 @@ class Careless(Follower):
         return super()._fill(batch, reading, here._replace(table=table), there)
 
 
+@pytest.mark.release
 def test_the_oracle_finds_a_state_that_is_not_whole() -> None:
     with closing(TwoSites(1, kind=Careless, batch=2)) as sites:
         write(sites.a)
