@@ -55,7 +55,7 @@ def test_a_storage_that_swaps_is_bypassed_unless_the_policy_is_off() -> None:
             is_bypassed(cluster, editor, id_of(cluster, sick), ' on 127.0.0.1: ')
             # A pause that begins during an fsync looks like a slow disk.  Later ones correct that.
             wait_for(lambda: 'cause is its process' in health.check(cluster.describe())[1],
-                     'the cause')
+                     'the cause', NOTICED)
         assert cluster.ctl('set', 'bypass-slow', 'false')[1] == 0
         wait_for(lambda: not health.bypassed(found := cluster.describe())
                  and not health.catching_up(found), 'it is up to date')
