@@ -208,11 +208,19 @@ def _as_oid(value: bytes | str) -> bytes:
     return value.encode('ascii') if isinstance(value, str) else value
 
 
-def _reachable(connection: Connection, avoided: set[bytes]) -> Any:
-    """Return the oids to which the root leads without passing the avoided ones, as numbers."""
+def is_reachable(connection: Connection, oid: bytes) -> bool:
+    """Return whether the root leads to that object."""
+    return u64(oid) in _reachable(connection, set(), goal=u64(oid))
+
+
+def _reachable(connection: Connection, avoided: set[bytes], goal: int | None = None) -> Any:
+    """Return the oids to which the root leads without passing the avoided ones, as numbers.
+    The search ends early once it has reached the `goal`."""
     reached = QQTreeSet([0])
     waiting = [0]
     while waiting:
+        if goal is not None and goal in reached:
+            break
         oids = list(map(p64, waiting[-LOADED_AT_ONCE:]))
         del waiting[-LOADED_AT_ONCE:]
         connection.prefetch(oids)

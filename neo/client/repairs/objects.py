@@ -10,7 +10,7 @@ from ZODB.POSException import ConflictError, POSError, POSKeyError
 from ZODB.utils import p64
 
 from ..exception import SnapshotExpired, TimelineChanged
-from .item_copies import ItemCopy
+from .item_copies import ItemCopy, is_reachable
 from .past import Past, open_past
 from .transactions import ATTEMPTS, RepairError, find, number_of, opened
 
@@ -74,15 +74,18 @@ def _commit_copy(copy: ItemCopy, container: Any, name: Any, is_zope: bool) -> No
     """The site keeps running, so the commit can conflict with that of an editor."""
     connection = container._p_jar
     manager = connection.transaction_manager
-    if connection._needs_to_join:       # it has no changes
+    serial = _serial_of(container)
+    # A retry would lack what the caller has put into the transaction.
+    attempts = ATTEMPTS if _is_blank(connection) else 1
+    has_changes = not connection._needs_to_join
+    if not (has_changes or connection._readCurrent):
         # The survey may have taken minutes, and all commits since then could conflict.
         connection.newTransaction(None)
-    # A retry would lack what the caller has put into the transaction.
-    attempts = ATTEMPTS if _is_blank(manager.get()) else 1
     for attempt in range(1, attempts + 1):
         try:
-            if is_zope:
-                _check_in_place(container)
+            if not _is_in_place(container, serial, is_zope):
+                raise RepairError('the parent has been moved or deleted meanwhile. Nothing was'
+                                  ' recovered')
             _check_absent(container, name)
             _insert_and_commit(copy, container, name, is_zope)
             return
@@ -93,7 +96,16 @@ def _commit_copy(copy: ItemCopy, container: Any, name: Any, is_zope: bool) -> No
         manager.begin()                 # only this lets a retry reserve its objects
 
 
-def _is_blank(transaction: Any) -> bool:
+def _serial_of(container: Any) -> bytes:
+    container._p_activate()
+    return bytes(container._p_serial)
+
+
+def _is_blank(connection: Connection) -> bool:
+    """Return whether an abort of its transaction would lose nothing."""
+    if any(other._readCurrent for other in connection.connections.values()):
+        return False
+    transaction = connection.transaction_manager.get()
     hooks = [*transaction.getBeforeCommitHooks(), *transaction.getAfterCommitHooks()]
     metadata = transaction.user, transaction.description, transaction.extension
     return not (transaction._resources or hooks or any(metadata))
@@ -105,12 +117,16 @@ def _is_ordinary_conflict(error: BaseException) -> bool:
     return isinstance(error, ConflictError) and not is_outdated
 
 
-def _check_in_place(container: Any) -> None:
-    """Plone would index the item under a path that no longer exists."""
-    with suppress(KeyError):
-        if _by_path_of(container, container._p_jar)._p_oid == container._p_oid:
-            return
-    raise RepairError('the parent has been moved or deleted meanwhile. Nothing was recovered')
+def _is_in_place(container: Any, serial: bytes, is_zope: bool) -> bool:
+    """`serial` is that of the container as the caller saw it."""
+    if not is_zope:
+        # The search can be long, so only a change is a reason for it.
+        return _serial_of(container) == serial or is_reachable(container._p_jar, container._p_oid)
+    # Plone would index the item under a path that no longer exists.
+    try:
+        return bool(_by_path_of(container, container._p_jar)._p_oid == container._p_oid)
+    except KeyError:
+        return False
 
 
 def _by_path_of(container: Any, connection: Connection) -> Any:

@@ -13,7 +13,7 @@ from persistent.mapping import PersistentMapping
 from persistent.wref import WeakRef
 from transaction import TransactionManager
 from ZODB.blob import Blob
-from ZODB.POSException import ConflictError
+from ZODB.POSException import ConflictError, ReadConflictError
 from ZODB.utils import u64
 
 from neo.client.repairs import RepairError, recover_item
@@ -298,6 +298,7 @@ class Contested(PersistentMapping):
     (['a'], 'change elsewhere', ConflictError),
     (['a'], 'hook', ConflictError),
     (['a'], 'user', ConflictError),
+    (['a'], 'checked read', ConflictError),
     (['news'], '', RepairError)])
 def test_a_recovery_is_repeated_after_a_conflict_unless_that_would_lose_a_change(
         database: Database, edits: list[str], pending: str, error: Any) -> None:
@@ -314,6 +315,9 @@ def test_a_recovery_is_repeated_after_a_conflict_unless_that_would_lose_a_change
         manager.get().addAfterCommitHook(print)
     elif pending == 'user':
         manager.get().user = 'admin'
+    elif pending == 'checked read':
+        database.connection.root()._p_activate()
+        database.connection.readCurrent(database.connection.root())
     Contested.edits = list(edits)
     expected = dict.fromkeys(edits, 'edited')
     if error:
@@ -326,6 +330,34 @@ def test_a_recovery_is_repeated_after_a_conflict_unless_that_would_lose_a_change
         with found.pop('news').file.open() as file:
             assert file.read() == b'content'
         assert found == expected
+
+
+def test_a_recovery_fails_if_what_the_caller_has_read_is_no_longer_current(
+        database: Database) -> None:
+    tree = database.add(OOBTree({'folder': OOBTree({'news': Page()}), 'rules': Page(open=True)}))
+    past = database.now()
+    del tree['folder']['news']
+    database.commit()
+    assert tree['rules'].open
+    database.connection.readCurrent(tree['rules'])
+    with database.db.transaction() as connection:
+        connection.root.tree['rules'].open = False
+    with pytest.raises(ReadConflictError):
+        recover_item(tree['folder'], 'news', past)
+    assert 'news' not in database.tree()['folder']
+
+
+def test_nothing_is_recovered_into_a_parent_that_was_replaced_meanwhile(database: Database) -> None:
+    folder = database.add(PersistentMapping(news=Page(), events=Page()))
+    past = database.now()
+    del folder['news']
+    database.commit()
+    with database.db.transaction() as connection:
+        former = connection.root.tree
+        connection.root.tree = OOBTree(former)
+        former.clear()
+    with pytest.raises(RepairError, match='moved or deleted meanwhile'):
+        recover_item(folder, 'news', past)
 
 
 def test_a_reference_to_a_replaced_parent_leads_to_its_successor(database: Database) -> None:
