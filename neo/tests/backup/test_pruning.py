@@ -116,6 +116,18 @@ def test_an_overtaken_backup_starts_a_full_backup(site: Site) -> None:
     assert site.restored('--at', hex(first))[1][1] == b'deleted'
 
 
+@pytest.mark.release
+def test_a_truncation_does_not_let_an_overtaken_backup_continue(site: Site) -> None:
+    site.commit({0: b'root 1 2', 1: b'deleted', 2: b'live'})
+    site.back_up()
+    delete_without_a_trace(site)
+    kept = site.commit({2: b'kept'})
+    site.commit({2: b'removed'})
+    site.truncate(kept)
+    site.back_up()
+    assert site.restored() == site.contents() and 1 not in site.contents()
+
+
 @on_both_media
 def test_an_interrupted_full_backup_is_overtaken(site: Site) -> None:
     site.commit({0: b'root 1 2', 1: b'deleted', 2: b'live'})

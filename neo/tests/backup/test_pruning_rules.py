@@ -1,11 +1,13 @@
 """When pruning makes a file or a branch useless, at the exact limits."""
 import pytest
 
-from neo.backup.saving.pruning import allowed_pruning, is_valid, overtaken
+from neo.backup.saving.pruning import allowed_pruning, is_valid, may_be_left_out, overtaken
 from neo.backup.saving.tip import Tip
 from neo.backup.source.source import State
 from neo.backup.store.branches import Branch
+from neo.backup.store.entries import Oids
 from neo.backup.store.file_format import Extent
+from neo.protocol.types import StoredMetadata
 
 from .sites import Site
 
@@ -23,6 +25,16 @@ def test_a_file_counts_while_pruning_has_not_passed_its_start(pruned: int, count
 def test_a_file_that_was_read_across_a_rollback_does_not_count() -> None:
     before = pruned_to(0)
     assert not is_valid(Tip(1, 1), before, before._replace(past='another timeline'))
+
+
+@pytest.mark.parametrize('oids, is_needed', [((1,), True), ((1, 2), True), ((2,), False)])
+def test_an_emptied_transaction_is_needed_if_it_may_have_deleted_a_stored_object(
+        oids: tuple[int, ...], is_needed: bool) -> None:
+    stored = Oids()
+    stored.add_objects([1])
+    state = pruned_to(0)._replace(last=9, packed=5, prunes=True)
+    metadata = StoredMetadata(5, 0, ' ', b'', b'', b'', oids)
+    assert may_be_left_out(metadata, Tip(1, 1), state, stored) is not is_needed
 
 
 def test_a_branch_is_overtaken_once_pruning_has_passed_its_end(single: Site) -> None:
