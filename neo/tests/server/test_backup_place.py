@@ -6,6 +6,7 @@ import shutil
 import signal
 import termios
 from contextlib import ExitStack, closing
+from functools import partial
 
 import pytest
 
@@ -182,9 +183,9 @@ def test_a_record_that_changes_while_the_data_is_compared_is_watched_anew(places
 
 class Member:
     """Another member of the cluster on `volume`.  The `delays` happen before its requests for the
-    claims, one each."""
+    claims, one each, and those `afterwards` before it gets the answers."""
 
-    def __init__(self, volume, place, directory, delays):
+    def __init__(self, volume, place, directory, delays, afterwards=None):
         class Late(Claims):
             _member = 'another member'
 
@@ -192,6 +193,8 @@ class Member:
                 if delays:
                     delays.pop(0)()
                 super().ask(*arguments, **options)
+                if afterwards:
+                    afterwards.pop(0)()
 
         directory.mkdir()
         shutil.copy(os.path.join(volume, CONF), directory)
@@ -218,6 +221,13 @@ def test_a_look_is_not_misled_while_another_member_takes_over(
     beat(places[earlier_writer])
     delays = [lambda: writer.take_over(writer.read()), lambda: beat_twice(places[0])]
     assert Member(two_volumes[0], backup, tmp_path / 'member', delays).verdict() is Verdict.WAIT
+
+
+def test_a_look_does_not_judge_a_new_record_by_older_claims(places, two_volumes, backup, tmp_path):
+    go_on = partial(beat_twice, places[0])
+    go_on()
+    member = Member(two_volumes[0], backup, tmp_path / 'member', [go_on], afterwards=[go_on])
+    assert member.verdict() is Verdict.WAIT
 
 
 @pytest.mark.parametrize('is_mirror', [False, True])
