@@ -54,8 +54,13 @@ class Indexed(Folder):
             edit(app)
 
 
-@pytest.mark.parametrize('is_parent_deleted', [False, True])
-def test_a_retry_reserves_its_objects_and_needs_the_parent(is_parent_deleted: bool) -> None:
+@pytest.mark.parametrize('fate', ['kept', 'deleted', 'replaced'])
+def test_a_retry_reserves_its_objects_and_needs_the_parent(fate: str) -> None:
+    def remove_parent(app: Any) -> None:
+        app._delObject('en')
+        if fate == 'replaced':
+            app._setObject('en', Folder('en'))
+
     with Cluster() as cluster:
         db = ZODB.DB(cluster.client())
         app = db.open().root()['Application'] = Application()
@@ -66,8 +71,8 @@ def test_a_retry_reserves_its_objects_and_needs_the_parent(is_parent_deleted: bo
         past = u64(db.lastTransaction()) + 1
         parent._delObject('news')
         transaction.commit()
-        if is_parent_deleted:
-            Indexed.edits = [lambda app: app._delObject('en')]
+        if fate != 'kept':
+            Indexed.edits = [remove_parent]
             with pytest.raises(RepairError, match='the parent has been moved or deleted'):
                 recover_item(parent, 'news', past)
             assert app.indexed == ()

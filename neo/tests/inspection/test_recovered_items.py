@@ -16,6 +16,7 @@ from ZODB.blob import Blob
 from ZODB.POSException import ConflictError, ReadConflictError
 from ZODB.utils import u64
 
+from neo.client.exception import SnapshotExpired, TimelineChanged
 from neo.client.repairs import RepairError, recover_item
 
 from .site import Folder, Page
@@ -358,6 +359,31 @@ def test_nothing_is_recovered_into_a_parent_that_was_replaced_meanwhile(database
         former.clear()
     with pytest.raises(RepairError, match='moved or deleted meanwhile'):
         recover_item(folder, 'news', past)
+
+
+class Failing(PersistentMapping):
+    """Each insertion raises one of the `errors`."""
+
+    errors: list[Exception] = []
+
+    def __setitem__(self, name: str, item: Any) -> None:
+        if self.errors:
+            raise self.errors.pop(0)
+        super().__setitem__(name, item)
+
+
+@pytest.mark.parametrize('error, raised', [(TimelineChanged, TimelineChanged),
+                                           (SnapshotExpired, RepairError)])
+def test_a_recovery_is_not_repeated_after_a_restore_or_a_pack(database: Database, error: Any,
+                                                              raised: Any) -> None:
+    folder = database.add(Failing(news=Page()))
+    past = database.now()
+    del folder['news']
+    database.commit()
+    Failing.errors = [error()]
+    with pytest.raises(raised):
+        recover_item(folder, 'news', past)
+    assert 'news' not in database.tree()
 
 
 def test_a_reference_to_a_replaced_parent_leads_to_its_successor(database: Database) -> None:
