@@ -13,6 +13,7 @@ from neo.cluster.ids import moment
 from neo.scripts import neoctl
 
 from ..daemons import Cluster
+from ..needs import need_program
 from ..pages import DOCS, text
 from .test_tls import files
 
@@ -76,3 +77,32 @@ def test_the_commands(tmp_path: Path) -> None:
         assert 'cluster main is restored and compared: 2' in run(restore)
         db = ZODB.DB(cluster.client())
         assert count() == 1
+
+
+@pytest.mark.parametrize('name', ['STACK', 'main'])
+@pytest.mark.parametrize('deleted', ['mirrored', '*.neobackup'])
+def test_an_off_site_script_keeps_the_copy_of_a_vanished_backup(tmp_path: Path, name: str,
+                                                                deleted: str) -> None:
+    """Without the mark, the directory looks as if it was emptied, and a new backup has begun."""
+    def run() -> int:
+        return subprocess.run(['sh', 'script'], cwd=tmp_path, check=False).returncode
+
+    need_program('rsync')
+    need_program('flock')
+    scripts = re.findall(r'^#!/bin/sh\n(.*?)^```', text('backups.md'), re.S | re.M)
+    script, = [script for script in scripts if '/srv/backup/' + name in script]
+    script = re.sub('/srv/backup/|/root/|vault:', './', script)
+    assert not re.search(':| /(?!dev/null)', script), 'it would leave the directory of the test'
+    (tmp_path / 'script').write_text(script)
+    backup, copy = tmp_path / name, tmp_path / 'neo-copy' / name
+    for directory in backup, tmp_path / 'neo-cluster':
+        directory.mkdir()
+    for file in 'mirrored', 'expired.neobackup', 'kept.neobackup':
+        (backup / file).touch()
+    assert run() == 0
+    (backup / 'expired.neobackup').unlink()
+    assert run() == 0
+    for path in backup.glob(deleted):
+        path.unlink()
+    assert run() != 0
+    assert sorted(os.listdir(copy)) == ['kept.neobackup', 'mirrored']
