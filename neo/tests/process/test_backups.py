@@ -1,6 +1,8 @@
 """The commands of docs/backups.md and docs/advanced-backups.md make, check and restore backups."""
+import fcntl
 import os
 import re
+import shutil
 import subprocess
 import sys
 from pathlib import Path
@@ -79,30 +81,57 @@ def test_the_commands(tmp_path: Path) -> None:
         assert count() == 1
 
 
+class OffSite:
+    """The manual's script for the backup with that name.  All its paths lead into `directory`."""
+
+    def __init__(self, directory: Path, name: str) -> None:
+        need_program('rsync')
+        need_program('flock')
+        self.script = directory / 'script'
+        self.backup = directory / name
+        self._copy = directory / 'neo-copy' / name
+        scripts = re.findall(r'^#!/bin/sh\n(.*?)^```', text('backups.md'), re.S | re.M)
+        script, = [script for script in scripts if '/srv/backup/' + name in script]
+        script = re.sub('/srv/backup/|/root/|vault:', './', script)
+        assert not re.search(':| /(?!dev/null)', script), 'it would leave the directory of the test'
+        self.script.write_text(script)
+        (directory / 'neo-cluster').mkdir()
+        self.backup.mkdir()
+        for file in 'mirrored', 'first.neobackup', 'second.neobackup':
+            (self.backup / file).touch()
+
+    def run(self) -> int:
+        return subprocess.call(['sh', self.script], cwd=self.script.parent)
+
+    def copied(self) -> list[str]:
+        return sorted(path.name for path in self._copy.glob('*.neobackup'))
+
+
 @pytest.mark.parametrize('name', ['STACK', 'main'])
-@pytest.mark.parametrize('deleted', ['mirrored', '*.neobackup'])
+@pytest.mark.parametrize('deleted', ['mirrored', 'second.neobackup'])
 def test_an_off_site_script_keeps_the_copy_of_a_vanished_backup(tmp_path: Path, name: str,
                                                                 deleted: str) -> None:
     """Without the mark, the directory looks as if it was emptied, and a new backup has begun."""
-    def run() -> int:
-        return subprocess.run(['sh', 'script'], cwd=tmp_path, check=False).returncode
+    site = OffSite(tmp_path, name)
+    assert site.run() == 0
+    (site.backup / 'first.neobackup').unlink()      # as if it had expired
+    assert site.run() == 0
+    (site.backup / deleted).unlink()
+    assert site.run() != 0
+    assert site.copied() == ['second.neobackup']
 
-    need_program('rsync')
-    need_program('flock')
-    scripts = re.findall(r'^#!/bin/sh\n(.*?)^```', text('backups.md'), re.S | re.M)
-    script, = [script for script in scripts if '/srv/backup/' + name in script]
-    script = re.sub('/srv/backup/|/root/|vault:', './', script)
-    assert not re.search(':| /(?!dev/null)', script), 'it would leave the directory of the test'
-    (tmp_path / 'script').write_text(script)
-    backup, copy = tmp_path / name, tmp_path / 'neo-copy' / name
-    for directory in backup, tmp_path / 'neo-cluster':
-        directory.mkdir()
-    for file in 'mirrored', 'expired.neobackup', 'kept.neobackup':
-        (backup / file).touch()
-    assert run() == 0
-    (backup / 'expired.neobackup').unlink()
-    assert run() == 0
-    for path in backup.glob(deleted):
-        path.unlink()
-    assert run() != 0
-    assert sorted(os.listdir(copy)) == ['kept.neobackup', 'mirrored']
+
+def test_the_off_site_copy_of_a_linked_directory_has_its_files(tmp_path: Path) -> None:
+    site = OffSite(tmp_path, 'main')
+    site.backup.symlink_to(site.backup.rename(tmp_path / 'disk').name)
+    assert site.run() == 0
+    shutil.rmtree(tmp_path / 'disk')
+    assert site.copied() == ['first.neobackup', 'second.neobackup']
+
+
+def test_an_hourly_copy_does_not_begin_during_the_previous_one(tmp_path: Path) -> None:
+    site = OffSite(tmp_path, 'STACK')
+    with site.script.open() as held:
+        fcntl.flock(held, fcntl.LOCK_EX)
+        assert site.run() == 1
+    assert site.copied() == []
