@@ -22,8 +22,8 @@ def recover_item(container: Any, name: Any, past: Past) -> Any:
     references to other objects that still live lead to those.
 
     Zope's subscribers use the transaction of the thread, so this commits the container's own
-    transaction, with whatever else it has changed.  Without such changes, it retries after a
-    conflict.  Raise RepairError, or the last ConflictError.
+    transaction, with whatever else it has changed.  Without such changes or calls of
+    `readCurrent`, it retries after a conflict.  Raise RepairError, or the last ConflictError.
     """
     connection = getattr(container, '_p_jar', None)
     if connection is None:
@@ -56,6 +56,8 @@ def recover_item(container: Any, name: Any, past: Past) -> Any:
             raise RepairError('the past lacks the object of %r too. Nothing was recovered'
                               % (name,))
         _commit_copy(copy, container, name, is_zope)
+        if not is_zope:
+            _check_still_reachable(container, earlier)
     with opened(connection.db()) as fresh:
         if name not in fresh.get(container._p_oid):
             raise RepairError('%r is absent after the commit' % (name,))
@@ -74,7 +76,6 @@ def _commit_copy(copy: ItemCopy, container: Any, name: Any, is_zope: bool) -> No
     """The site keeps running, so the commit can conflict with that of an editor."""
     connection = container._p_jar
     manager = connection.transaction_manager
-    serial = _serial_of(container)
     # A retry would lack what the caller has put into the transaction.
     attempts = ATTEMPTS if _is_blank(connection) else 1
     has_changes = not connection._needs_to_join
@@ -83,9 +84,8 @@ def _commit_copy(copy: ItemCopy, container: Any, name: Any, is_zope: bool) -> No
         connection.newTransaction(None)
     for attempt in range(1, attempts + 1):
         try:
-            if not _is_in_place(container, serial, is_zope):
-                raise RepairError('the parent has been moved or deleted meanwhile. Nothing was'
-                                  ' recovered')
+            if is_zope:
+                _check_in_place(container)
             _check_absent(container, name)
             _insert_and_commit(copy, container, name, is_zope)
             return
@@ -94,11 +94,6 @@ def _commit_copy(copy: ItemCopy, container: Any, name: Any, is_zope: bool) -> No
             if attempt == attempts or not _is_ordinary_conflict(error):
                 raise
         manager.begin()                 # only this lets a retry reserve its objects
-
-
-def _serial_of(container: Any) -> bytes:
-    container._p_activate()
-    return bytes(container._p_serial)
 
 
 def _is_blank(connection: Connection) -> bool:
@@ -117,16 +112,21 @@ def _is_ordinary_conflict(error: BaseException) -> bool:
     return isinstance(error, ConflictError) and not is_outdated
 
 
-def _is_in_place(container: Any, serial: bytes, is_zope: bool) -> bool:
-    """`serial` is that of the container as the caller saw it."""
-    if not is_zope:
-        # The search can be long, so only a change is a reason for it.
-        return _serial_of(container) == serial or is_reachable(container._p_jar, container._p_oid)
-    # Plone would index the item under a path that no longer exists.
-    try:
-        return bool(_by_path_of(container, container._p_jar)._p_oid == container._p_oid)
-    except KeyError:
-        return False
+def _check_in_place(container: Any) -> None:
+    """Plone would index the item under a path that no longer exists."""
+    with suppress(KeyError):
+        if _by_path_of(container, container._p_jar)._p_oid == container._p_oid:
+            return
+    raise RepairError('the parent has been moved or deleted meanwhile. Nothing was recovered')
+
+
+def _check_still_reachable(container: Any, earlier: Connection) -> None:
+    """Search after the commit, because a long search before it would cause conflicts.
+    If the root did not lead to the parent in the past either, another database refers to it."""
+    with opened(container._p_jar.db()) as fresh:
+        if not is_reachable(fresh, container._p_oid) and is_reachable(earlier, container._p_oid):
+            raise RepairError('the parent has been replaced or deleted, so the site does not have'
+                              ' the copy')
 
 
 def _by_path_of(container: Any, connection: Connection) -> Any:

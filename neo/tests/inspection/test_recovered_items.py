@@ -348,17 +348,26 @@ def test_a_recovery_fails_if_what_the_caller_has_read_is_no_longer_current(
     assert 'news' not in database.tree()['folder']
 
 
-def test_nothing_is_recovered_into_a_parent_that_was_replaced_meanwhile(database: Database) -> None:
-    folder = database.add(PersistentMapping(news=Page(), events=Page()))
+def test_a_parent_that_was_replaced_meanwhile_is_reported(database: Database) -> None:
+    folder = database.add(OOBTree({'news': Page(), 'events': Page()}))
     past = database.now()
     del folder['news']
     database.commit()
     with database.db.transaction() as connection:
-        former = connection.root.tree
-        connection.root.tree = OOBTree(former)
-        former.clear()
-    with pytest.raises(RepairError, match='moved or deleted meanwhile'):
+        connection.root.tree = OOBTree(connection.root.tree)
+    with pytest.raises(RepairError, match='the site does not have the copy'):
         recover_item(folder, 'news', past)
+
+
+def test_a_parent_need_not_belong_to_the_root_of_its_database(database: Database) -> None:
+    """Another database may refer to it."""
+    folder = OOBTree({'news': Page(title='news')})
+    database.connection.add(folder)
+    database.commit()
+    past = database.now()
+    del folder['news']
+    database.commit()
+    assert recover_item(folder, 'news', past).title == 'news'
 
 
 class Failing(PersistentMapping):
