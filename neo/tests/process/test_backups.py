@@ -121,8 +121,9 @@ def test_an_off_site_script_keeps_the_copy_of_a_vanished_backup(tmp_path: Path, 
     assert site.copied() == ['second.neobackup']
 
 
-def test_the_off_site_copy_of_a_linked_directory_has_its_files(tmp_path: Path) -> None:
-    site = OffSite(tmp_path, 'main')
+@pytest.mark.parametrize('name', ['STACK', 'main'])
+def test_the_off_site_copy_of_a_linked_directory_has_its_files(tmp_path: Path, name: str) -> None:
+    site = OffSite(tmp_path, name)
     site.backup.symlink_to(site.backup.rename(tmp_path / 'disk').name)
     assert site.run() == 0
     shutil.rmtree(tmp_path / 'disk')
