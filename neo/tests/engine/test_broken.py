@@ -323,6 +323,35 @@ def test_a_broken_page(path, damage):
     assert started > pages / 2 and whole > started * COUNT * 2 and committed > started * .8
 
 
+def test_only_the_records_of_a_broken_page_are_blamed(path):
+    """A storage reads a blamed record again, and forgets the damage if that record is intact."""
+    break_page(path, 'obj', 5)
+    engine = SqliteEngine(path)
+    records, _, broken = all_of(engine)
+    assert broken and len(records) + len(broken) == 3 * COUNT
+    for tid, oid in broken:
+        with pytest.raises(BrokenData):
+            engine.load(oid, tid + 1)
+    engine.close()
+
+
+@pytest.mark.parametrize('table', ['trans', 'obj'])
+def test_a_scan_returns_all_that_comes_before_a_broken_page(path, table):
+    def count_readable(max_rows):
+        count = start = 0
+        with pytest.raises(BrokenData):
+            while True:
+                found, start = scan(start, MAX_ID, Placement(3), (0, 1, 2), max_rows, 99_999)
+                count += len(found)
+        return count
+
+    break_page(path, table, 1)
+    engine = SqliteEngine(path)
+    scan = engine.transactions if table == 'trans' else engine.objects
+    assert count_readable(1000) == count_readable(1) > 0
+    engine.close()
+
+
 def test_a_broken_page_met_among_changes(path):
     """SQLite would give up all that was changed since the last commit."""
     break_page(path, 'obj', 5)

@@ -231,6 +231,8 @@ class SqlReads(Engine):
             if not self._survives(error):
                 raise
             if not found:
+                if _may_hide_a_row(error, max_rows):
+                    return self._transactions(start, stop, placement, rows, 1, max_bytes)
                 raise self._broken(error, None) from error
             return found, found[-1].tid + 1
         return found, end[0] + 1 if end and end[0] < last else None
@@ -286,6 +288,9 @@ class SqlReads(Engine):
             if not self._survives(error):
                 raise
             if not found:
+                if _may_hide_a_row(error, max_rows):
+                    return self._records(span, wanted, everything, placement, 1, max_bytes, top,
+                                         verify)
                 raise self._broken(error, self._first(span, wanted, placement)) from error
             return found, RecordPosition(found[-1].tid, found[-1].oid)
         return found, end and RecordPosition(*end)
@@ -352,6 +357,8 @@ class SqlReads(Engine):
             if not self._survives(error):
                 raise
             if not found:
+                if _may_hide_a_row(error, max_rows):
+                    return self.objects(start, before, placement, rows, 1, max_bytes)
                 raise self._broken(error, None) from error
             return found, found[-1].oid + 1
         return found, stop if count < max_rows else oid + 1
@@ -437,6 +444,12 @@ class SqlReads(Engine):
     def measure(self):
         collected, = self._execute(self._sql.collected).fetchone()
         return max(0, self._objects - collected), self._size()
+
+
+def _may_hide_a_row(error: Exception, max_rows: int) -> bool:
+    """A cursor reads one row ahead, so it raises the error of a corrupt page in place of the last
+    intact row.  A query for a single row does not."""
+    return max_rows > 1 and not isinstance(error, BrokenData)
 
 
 def lost_target(path, position):
