@@ -63,6 +63,10 @@ def staging(site: Site, traffic: Traffic) -> None:
     other.backend['deploy']['replicas'] = 1
     other.deploy(wait=False)
     other.wait_for_log('backend', 'the application cannot start.*NEO_ALLOW_STAGING.*')
+    # If Swarm restarts a task at the moment of an update, it may keep both new tasks.
+    other.backend['deploy']['replicas'] = 0
+    other.deploy()
+    other.backend['deploy']['replicas'] = 1
     other.backend['environment'].update(after['services']['backend']['environment'])
     other.deploy()
     site.backend['environment']['UPDATED'] = 'beside staging'
