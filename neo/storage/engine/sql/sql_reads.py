@@ -263,7 +263,7 @@ class SqlReads(Engine):
             if everything:
                 query = sql.records, (*span, max_rows)
             else:
-                end = self._execute(sql.records_end, (*span, SCAN_ROWS)).fetchone()
+                end = self._scan_end(span, max_rows)
                 query = sql.some_records, (
                     *(span[:2] + end if end else span), wanted, *placement.sql_values, max_rows)
             with closing(self._execute(*query)) as cursor:
@@ -288,7 +288,7 @@ class SqlReads(Engine):
             if not self._survives(error):
                 raise
             if not found:
-                if _may_hide_a_row(error, max_rows):
+                if _may_hide_a_row(error, max_rows) and not self._is_before_corrupt_keys(span):
                     return self._records(span, wanted, everything, placement, 1, max_bytes, top,
                                          verify)
                 raise self._broken(error, self._first(span, wanted, placement)) from error
@@ -384,6 +384,29 @@ class SqlReads(Engine):
             if not self._survives(error):
                 raise
             return None
+
+    def _scan_end(self, span, max_rows):
+        """Return the last key that this call may scan, or None for all.
+
+        If the tid index has a corrupt page ahead, advance by one key, so that no intact record on
+        the way is blamed.  A repair reads one row, and must still meet that page."""
+        try:
+            return self._execute(self._sql.records_end, (*span, SCAN_ROWS)).fetchone()
+        except self.Error as error:
+            if max_rows == 1 or not self._survives(error):
+                raise
+        return self._execute(self._sql.records_end, (*span, 0)).fetchone()
+
+    def _is_before_corrupt_keys(self, span) -> bool:
+        """Return whether a corrupt page of the tid index follows the first key.  The keys of that
+        page are unknown, so the damage is recorded under the last record before it."""
+        try:
+            self._execute(self._sql.records_end, (*span, 1)).fetchone()
+        except self.Error as error:
+            if not self._survives(error):
+                raise
+            return True
+        return False
 
     def _survives(self, error):
         """Does this error harm nothing but the call that has met it?"""
