@@ -24,7 +24,9 @@ def install() -> None:
     if INSTALLED.exists() and INSTALLED.read_text() == requirements:
         return
     print('installing Plone in %s' % VENV, file=sys.stderr)
-    subprocess.run([ROOT / 'tools' / 'make-venv', VENV], check=True)
+    # Builds of Python differ in speed, so Plone gets the one that the benchmarks report.
+    subprocess.run([ROOT / 'tools' / 'make-venv', VENV], check=True,
+                   env={**os.environ, 'PYTHON': sys.executable})
     subprocess.run([PYTHON, '-m', 'pip', 'install', '--quiet', '--disable-pip-version-check',
                     *PACKAGES, '--editable', ROOT], check=True)
     INSTALLED.write_text(requirements)

@@ -8,7 +8,7 @@ from typing import Any
 import transaction
 import Zope2
 from AccessControl.SecurityManagement import newSecurityManager, noSecurityManager
-from OFS.Application import Application, initialize
+from OFS.Application import AppInitializer, Application
 from PIL import Image
 from Testing.makerequest import makerequest
 from ZODB.FileStorage import FileStorage
@@ -26,6 +26,12 @@ PROFILES = ('plone.app.contenttypes:default', 'plonetheme.barceloneta:default',
             'plone.restapi:default')
 
 
+class DatabaseInitializer(AppInitializer):
+
+    def install_products(self) -> None:
+        """Zope has installed them at its start, and refuses their security declarations now."""
+
+
 def open_site(directory: Path) -> Any:
     return FileStorage(str(directory / 'Data.fs'), blob_dir=str(directory / 'blobs'))
 
@@ -35,7 +41,7 @@ def add_plone(db: Any) -> None:
     with db.transaction() as connection:
         connection.root()['Application'] = Application()
     app = Zope2.app()
-    initialize(app)
+    DatabaseInitializer(app).initialize()
     app = makerequest(app)
     setRequest(app.REQUEST)
     users = app.acl_users
