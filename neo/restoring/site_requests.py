@@ -46,6 +46,10 @@ def _to_back_up(request: BackupRequest, place: SitePlace, is_site: bool) -> str:
             raise
         return request.location         # it waits for the store
     own = place.backup_of(_cluster_id(request.connect))
+    if own is None and is_site:
+        raise BackupError('%s has no backup of this cluster yet, and only the server begins one.'
+                          ' It does that within seconds of a restore; otherwise, its status says'
+                          ' why not' % place.location)
     if own is None:
         raise BackupError('%s has the backups of other clusters: choose another prefix'
                           % place.location)

@@ -126,8 +126,10 @@ def test_all_commands_take_the_url_above_the_generations(new_server, tmp_path):
         discarded = '0x' + storage.lastTransaction().hex()
     old.stop()
     new = new_server('new', BACKUP=url, **variables).start()
+    assert 'only the server begins one' in new.run('neobackup', url, status=1)
     new.ctl('restore', '--at', evening, '-y')
     new.edit('morning')
+    wait_for(lambda: Generations(url, prefix.endpoint).written[1:], 'its own backup', 90)
 
     new.run('neobackup', url)
     new.run('neobackup', url + '/', '--full')
