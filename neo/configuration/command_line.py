@@ -19,6 +19,10 @@ class Parser(argparse.ArgumentParser):
     elsewhere: dict[str, str] = {}      # words that are no commands, and what is meant
     options_elsewhere: dict[str, str] = {}      # the same for the options of a command
 
+    def __init__(self, *arguments: Any, **options: Any) -> None:
+        super().__init__(*arguments, **options)
+        self.suggest_on_error = False   # Python 3.15 would also suggest destructive commands
+
     def parse_known_args(self, args: Any = None, namespace: Any = None) -> Any:
         """A command refuses what it does not know itself: it can tell what was meant."""
         namespace, unknown = super().parse_known_args(args, namespace)

@@ -77,7 +77,8 @@ def test_only_readers_get_in(path: Path, engine: Any) -> None:
             'from neo.storage.engine.sqlite import sqlite, sqlite_database\n'
             'sqlite_database.READERS_EXIT = 0.01\n'
             'for function in (sqlite.SqliteEngine, lambda p: sqlite.SqliteEngine(p, shared=True),\n'
-            '        sqlite.reset, lambda p: sqlite3.connect(p, 0).execute("SELECT 1 FROM obj")):\n'
+            '        sqlite.reset,\n'
+            '        lambda p: sqlite3.connect(p, timeout=0).execute("SELECT 1 FROM obj")):\n'
             '    try: function(sys.argv[1])\n'
             '    except Exception as error: print(error)\n', path)
     assert printed == '%s is used by another process\n' % path * 3 + 'database is locked\n'

@@ -64,6 +64,7 @@ def remove_extras() -> None:
     sys.platform = 'posix'              # with `darwin`, libraries would load Apple's frameworks
     for name in EXTRAS:
         strip(import_module(name))
+    os.process_cpu_count = os.cpu_count     # as `os` defines it without sched_getaffinity
     select.__spec__.loader = StrippingLoader(select.__spec__.loader)
     ctypes.CDLL = Library
     for name in {'selectors', 'shutil', 'tempfile'} & set(sys.modules):

@@ -75,7 +75,8 @@ def test_a_greenlet_waits_although_descriptors_have_run_out() -> None:
 
 
 def refusal(platform: str, code: str, *arguments: object) -> list[str]:
-    done = python('-c', 'import sys; sys.platform = %r; %s' % (platform, code), *arguments)
+    prepare = 'import sys, sysconfig; sysconfig.get_config_vars()'      # as in interpreter.py
+    done = python('-c', '%s; sys.platform = %r; %s' % (prepare, platform, code), *arguments)
     assert done.returncode
     return done.stderr.splitlines()
 

@@ -101,7 +101,7 @@ def test_deleting_spares_what_an_earlier_restore_has_kept(volume: Volume) -> Non
 def test_a_failed_deletion_does_not_pass_for_kept_files(volume: Volume, tmp_path: Path) -> None:
     (tmp_path / 'elsewhere').mkdir()
     (volume.path / MOVING).symlink_to(tmp_path / 'elsewhere')       # `rmtree` refuses a link
-    with pytest.raises(OSError, match='symbolic link'):
+    with pytest.raises(OSError, match='symbolic link|' + DELETING):
         volume.set_aside(keeps=False)
     assert not volume.kept_directories()
 
