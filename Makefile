@@ -5,7 +5,7 @@
 # make test-long    only the long ones, with all their cases: `make test-all` takes a sample
 # make check  what to run before each commit; `make lint` and `make types` are parts of it
 # make check-workflows    actionlint on .github/workflows; micromamba installs it
-# make test-python PYTHON=3.14    every test with another interpreter: a version, or its path
+# make test-python PYTHON=3.15    every test with another interpreter: a version, or its path
 # make test-posix   ZODB's suites in an interpreter without Linux's extras, as root
 # make rehearsal    the manual's commands on bare machines, as root; PARTS='install sites' for some
 # make release-check    all that a release must pass, as root; it takes hours, and resumes
@@ -32,6 +32,7 @@ GEVENT_TESTS = neo/tests/posix/tls_suites.py neo/tests/zodb/test_blobs.py \
 STRIPPED = $(VENV)/bin/python -m neo.tests.posix.interpreter
 POSIX_PYTEST = pytest -q -k 'not (MariaDB or BothDatabases)'
 
+export PREFERRED_PYTHON := python$(shell cat .python-version)
 # pip's cache is outside the checkout.
 export PIP_NO_CACHE_DIR = 1
 # Each process would compile each module again.
@@ -70,9 +71,9 @@ release-check:
 bench-applications: $(VENV)/.installed-applications
 	$(VENV)/bin/python tools/bench --applications $(ARGS)
 
-# zodb-pgjsonb needs a newer Python, which `test-python` installs.
+# zodb-pgjsonb does not run on Python 3.11, which $(VENV) may have.
 bench-release: $(VENV)/.installed-test
-	EXTRA=suites,sources tools/test-python newest --version
+	EXTRA=suites,sources tools/test-python default --version
 	$(VENV)/bin/python tools/bench --release --resume .release-check/speed.json $(ARGS)
 
 check: $(VENV)/.installed-check
@@ -117,7 +118,7 @@ $(VENV)/.installed: pyproject.toml $(VERSIONS) tools/make-venv
 $(VENV)/.installed-quick $(VENV)/.installed-check: $(VENV)/.installed-%: pyproject.toml $(VERSIONS) \
     tools/make-venv
 	tools/make-venv $(VENV)
-	$(INSTALL) --no-compile --only-binary :all: --editable '.[$*]'
+	$(INSTALL) --no-compile --prefer-binary --editable '.[$*]'
 	@touch $(VENV)/.installed $(VENV)/.installed-quick $@
 
 $(VENV)/.installed-test: pyproject.toml $(VERSIONS) tools/make-venv tools/install-packages \

@@ -37,6 +37,7 @@ jobs:
           - release-check PARTS=workflows
           - release-check PARTS=conda
           - release-check PARTS=oldest-zodb
+          - release-check PARTS=oldest-python
           - release-check PARTS=newest-python
           - release-check PARTS=sources
           - release-check PARTS=mariadb-11.8

@@ -14,12 +14,13 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        python: ['3.11', '3.12', '3.13', '3.14']
+        python: ['3.11', '3.12', '3.13', '3.14', '3.15']
     steps:
       - uses: actions/checkout@v5
       - uses: actions/setup-python@v6
         with:
           python-version: ${{ matrix.python }}
+      - run: echo "PYTHON=$(command -v python)" >>"$GITHUB_ENV"
       - run: make lint
       - run: make types
       - run: make test
@@ -54,7 +55,7 @@ jobs:
       - uses: actions/checkout@v5
       - uses: actions/setup-python@v6
         with:
-          python-version: '3.13'
+          python-version-file: .python-version
       - run: python -m pip install . pytest pytest-timeout hypothesis
       - run: python -m pytest --noconftest neo/tests/posix/test_poller.py
       - run: brew install colima docker

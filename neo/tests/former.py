@@ -4,18 +4,16 @@ import fcntl
 import os
 import shutil
 import subprocess
-import sys
 import tempfile
 from collections.abc import Sequence
 from functools import cache
 from pathlib import Path
-from unittest import SkipTest
 
 from ..local.process import ROOT, Child
 from ..protocol.versions import NEO_2_2, NEO_2_3, NEO_2_4
 from . import releases
 from .forkserver import Fork, ForkServer
-from .needs import OLD_PROCESSES, need
+from .needs import OLD_PROCESSES, OLD_PYTHON, need
 from .temporary import TEMPORARY
 
 NEO_2_0, NEO_2_1 = 1, 2
@@ -103,8 +101,8 @@ class Releases:
         if name in self.upgraded:
             return Fork(module, arguments, directory, output)
         version = self.versions.get(name, self.version)
-        if version == NEO_2_0 and sys.version_info >= (3, 14):
-            raise SkipTest('NEO 2.0 needs Python 3.13 or older')
+        if version == NEO_2_0:
+            need(OLD_PYTHON)
         if module.startswith('neo.'):
             return FormerFork(version, module=module, arguments=arguments, directory=directory,
                               output=output)

@@ -15,6 +15,10 @@ ROOT = Path(__file__).parents[2]
 # Unless the gate has passed for this commit, these parts include its tests.
 AFTER_GATE = '$(test -e $RESULTS/gate && echo --after-gate)'
 ALL_CASES = 'NEO_TEST_CASES=all make test-all ARGS="' + AFTER_GATE + ' %s"'
+OTHER_PYTHON = ('export EXTRA=suites; tools/test-python {0} --quick &&'
+                ' tools/test-python {0} --after-quick -k "not (MariaDB or MinIO or Garage)"'
+                ' neo/tests/{{protocol,cluster,client,storage,ctl,runtime}}'
+                ' neo/tests/scripts/test_options.py neo/tests/zodb/test_suites.py')
 # Shell commands, the short ones first, and the gate before the tests.
 # $RESULTS is a directory that belongs to the commit.
 PARTS = {
@@ -23,10 +27,12 @@ PARTS = {
     'oldest-zodb': 'PATH=/usr/bin:$PATH LOWEST=yes tools/test-python 3.11 -k "not MariaDB"'
                    ' neo/tests/zodb/test_{suites,nested,retries,long_jobs,btree_merges}.py'
                    ' neo/tests/client/test_btree_conflicts.py',
-    'newest-python': 'EXTRA=suites tools/test-python newest -k "not (MariaDB or MinIO or Garage)"'
-                     ' neo/tests/{protocol,cluster,client,storage,ctl,runtime}'
-                     ' neo/tests/scripts/test_options.py neo/tests/zodb/test_suites.py',
-    'sources': 'EXTRA=suites,sources tools/test-python newest -k pgjsonb'
+    # NEO 2.0 does not run on the default Python, so its processes are started here.
+    'oldest-python': 'PATH=/usr/bin:$PATH; ' + OTHER_PYTHON.format('3.11') + ' && tools/test-python'
+                     ' 3.11 neo/tests/process/test_{stored_formats,obsolete_peers}.py'
+                     ' neo/tests/process/test_upgrade.py::test_all_at_once',
+    'newest-python': OTHER_PYTHON.format('newest'),
+    'sources': 'EXTRA=suites,sources tools/test-python default -k pgjsonb'
                ' neo/tests/migrate/test_{matrix,real_sources,sql_readers}.py &&'
                ' tools/test-oldest-sources',
     'mariadb-11.8': 'make test-all ARGS=neo/tests/engine/test_mysql_costs.py &&'

@@ -170,7 +170,7 @@ def test_deploy_has_the_service_files_of_bundles(directory: str) -> None:
         assert copy.read_text() == (FILES / name).read_text()
 
 
-@pytest.mark.parametrize('python', ['3.11', '3.12', '3.13', '3.14'])
+@pytest.mark.parametrize('python', ['3.11', '3.12', '3.13', '3.14', '3.15'])
 def test_all_dependencies_are_pinned(python: str) -> None:
     for name in 'boto3', 'pymysql', 'MySQLdb':          # their metadata is read
         need(name, find_spec(name) is not None)
@@ -193,3 +193,10 @@ def test_all_dependencies_are_pinned(python: str) -> None:
         assert pin.startswith('=='), 'tested.txt does not pin ' + needed.name
         assert needed.specifier.contains(pin.removeprefix('==')), needed
         pending += applying(metadata.requires(needed.name) or [], needed.extras)
+
+
+def test_the_image_has_the_default_python() -> None:
+    version = (ROOT / '.python-version').read_text().strip()
+    lines = (ROOT / 'deploy/container/Containerfile').read_text().splitlines()
+    bases = {line.split()[1] for line in lines if line.startswith('FROM ')}
+    assert bases == {'docker.io/library/python:%s-slim-trixie' % version}

@@ -23,7 +23,8 @@ LOADER = ('import os, sys; size = int(sys.stdin.buffer.readline()); '
           'from neo.setup.deploy.agent import main; main()')
 # The system's Python comes first: the user neo cannot run one that is under /root.
 SCRIPT = ('[ "$(id -u)" = 0 ] && sudo= || sudo="sudo -n"; '
-          'for python in /usr/bin/python3 python3 python3.14 python3.13 python3.12 python3.11; do '
+          'for python in /usr/bin/python3 python3 python3.14 python3.13 python3.12 python3.11 '
+          'python3.15; do '
           '$python -c "import sys; sys.exit(sys.version_info < (3, 11))" 2>/dev/null && '
           'exec $sudo $(command -v $python) -IB -c %s; done; echo %s >&2; exit 1'
           % (shlex.quote(LOADER), shlex.quote(NO_PYTHON)))

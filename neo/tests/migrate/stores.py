@@ -25,6 +25,7 @@ from ZODB.interfaces import IStorage
 from ...local.ports import Port
 from .. import databases
 from ..daemons import Cluster
+from ..needs import RELEASE_CHECK, need
 from ..servers.postgresql import PostgreSQL
 from ..temporary import TEMPORARY
 from .sites import edit
@@ -115,6 +116,7 @@ class Store(ExitStack):
         return self._relstorage(section('sqlite3', 'data-dir %s/sqlite' % self.directory))
 
     def _pgjsonb(self) -> tuple[str, str]:
+        need(RELEASE_CHECK)
         self.execute('CREATE DATABASE ' + self._name, 'bench')
         return 'zodb_pgjsonb', section(
             'pgjsonb', 'dsn ' + self._dsn(self._name), 'blob-temp-dir %s' % self.blobs,

@@ -5,17 +5,16 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-from . import cache
+from . import cache, python_image
 from .cache import Failure, call
 from .lab import REPOSITORY, Lab, wait_until
 from .machine import Machine
 from .mishaps import expect
 
 SUITE, PYTHON_VERSION = 'trixie', '3.13'
-BASE = 'docker.io/library/debian:13-slim'
 PACKAGES = ('podman podman-compose crun netavark aardvark-dns nftables catatonit kubectl'
             ' git make socat curl')
-IMAGE_PACKAGES = 'python3-venv ca-certificates curl'       # what a build can install
+IMAGE_PACKAGES = 'ca-certificates curl tzdata'     # what a build can install
 # Podman's default limits may be above what the rehearsal is allowed to set.
 SETTINGS = '''
 [containers]
@@ -61,7 +60,7 @@ class Podman:
     def __init__(self, lab: Lab, layers: Sequence[Path] = ()) -> None:
         lab.substitute('Podman runs as root, without cgroups, and keeps its volumes in memory')
         lab.substitute("a loop starts Podman's health checks, instead of systemd's timers")
-        lab.substitute(BASE + ' is a debootstrap tree')
+        lab.substitute(python_image.SUBSTITUTION)
         self.lab = lab
         system = base_system()
         packages = lab.with_packages(cache.BASE_PACKAGES.replace(',', ' ') + ' ' + PACKAGES, system)
@@ -71,7 +70,8 @@ class Podman:
         self.machine.run(MOUNTS + HEALTH_CHECKS)
         # Commands start in the home directory, and the manual's must start in a checkout.
         self.machine.run('git init; git remote add -f origin %s; git switch main' % REPOSITORY)
-        self.import_image(BASE, system, wheels=cache.wheels(PYTHON_VERSION),
+        self.import_image(python_image.NAME, python_image.tree(system),
+                          wheels=cache.wheels(python_image.VERSION),
                           debs=lab.debs(IMAGE_PACKAGES, system))
 
     def import_image(self, name: str, tree: Path, options: str = '', **downloads: Path) -> None:

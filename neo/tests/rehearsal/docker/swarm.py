@@ -4,9 +4,10 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
+from .. import python_image
 from ..cache import Failure
 from ..lab import Lab, wait_until
-from ..podman import BASE, base_system
+from ..podman import base_system
 from . import cgroups
 from .engine import Engine
 from .internet import Internet
@@ -90,9 +91,9 @@ class Swarm:
         wait_until(lambda: node.machine.run('docker node ls'))
         self.managers.append(name)
 
-    def provide_debian(self, node: Engine) -> None:
-        self.lab.substitute(BASE + ' is a debootstrap tree')
-        node.import_image(BASE, base_system())
+    def provide_python(self, node: Engine) -> None:
+        self.lab.substitute(python_image.SUBSTITUTION)
+        node.import_image(python_image.NAME, python_image.tree(base_system()))
 
 
 @contextmanager
