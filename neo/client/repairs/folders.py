@@ -57,7 +57,8 @@ def _rebuild(folder: Any, past: Connection | None) -> RebuiltFolder:
     for ids in folder._mt_index.values():
         index_gaps += rebuild(ids, None, is_root=True).gaps
     # The class has a __getattr__ that would look into the damaged tree.
-    attributes = vars(folder)
+    # On Python 3.14, a __dict__ that outlives its persistent object crashes the process.
+    attributes = dict(vars(folder))
     annotations = attributes.get('__annotations__', {})
     if POSITIONS in annotations:
         rebuild(annotations[POSITIONS], None, is_root=True)
