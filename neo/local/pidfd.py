@@ -5,6 +5,7 @@ import signal
 
 # These system calls have the same numbers on all architectures but Alpha and MIPS.
 SEND_SIGNAL, OPEN = 424, 434
+_libc = ctypes.CDLL(None, use_errno=True)
 
 
 def open_process(pid: int) -> int:
@@ -23,7 +24,7 @@ def send_signal(descriptor: int, number: int) -> None:
 
 
 def _system_call(*arguments: int) -> int:
-    result = ctypes.CDLL(None, use_errno=True).syscall(*map(ctypes.c_long, arguments))
+    result = _libc.syscall(*map(ctypes.c_long, arguments))
     if result < 0:
         code = ctypes.get_errno()
         raise OSError(code, os.strerror(code))
