@@ -38,6 +38,7 @@ class Child:
     exit status of one that has ended.  `root` is the checkout that it runs."""
 
     root = ROOT
+    python = sys.executable
 
     def __init__(self, module, arguments, directory, output):
         # In the folder of one that is installed, others may hide modules of Python.
@@ -50,7 +51,7 @@ class Child:
         with open(output, 'ab', opener=open_as_owner) as log:
             # A session of its own: Ctrl-C is for who has started it.
             self._process = subprocess.Popen(
-                [sys.executable, '-m', 'neo.local.child', module, *arguments], cwd=directory,
+                [self.python, '-m', 'neo.local.child', module, *arguments], cwd=directory,
                 stdin=subprocess.PIPE, stdout=log, stderr=log, start_new_session=True,
                 env=environment)
         self.pid = self._process.pid

@@ -137,13 +137,13 @@ def main():
 class ForkServer:
     """`root` is the checkout whose processes it starts."""
 
-    def __init__(self, root=ROOT):
+    def __init__(self, root=ROOT, python=sys.executable):
         self._lock = threading.Lock()
         self._connection, theirs = socket.socketpair()
         os.set_blocking(theirs.fileno(), True)  # gevent's sockets do not block
         with theirs:
             self._process = subprocess.Popen(
-                [sys.executable, '-m', __name__, str(theirs.fileno())],
+                [python, '-m', __name__, str(theirs.fileno())],
                 pass_fds=[theirs.fileno()], start_new_session=True, cwd=root,
                 env=base_environment)
         self._answers = self._connection.makefile('r')

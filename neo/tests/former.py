@@ -4,6 +4,7 @@ import fcntl
 import os
 import shutil
 import subprocess
+import sys
 import tempfile
 from collections.abc import Sequence
 from functools import cache
@@ -13,7 +14,7 @@ from ..local.process import ROOT, Child
 from ..protocol.versions import NEO_2_2, NEO_2_3, NEO_2_4
 from . import releases
 from .forkserver import Fork, ForkServer
-from .needs import OLD_PROCESSES, OLD_PYTHON, need
+from .needs import OLD_PROCESSES, need
 from .temporary import TEMPORARY
 
 NEO_2_0, NEO_2_1 = 1, 2
@@ -63,10 +64,19 @@ def checkout(version: int) -> Path:
     return directory
 
 
+def python_of(version: int) -> str:
+    """Return an interpreter on which this release runs: see tools/install-system-python."""
+    if version > NEO_2_1:
+        return sys.executable
+    python = Path(sys.prefix, 'lib/system-python/bin/python')
+    need("an environment of the system's Python, 3.11 to 3.13", python.exists())
+    return str(python)
+
+
 @cache
 def _server(version: int) -> ForkServer:
     """Start the fork server that this release has for its own tests."""
-    return ForkServer(checkout(version))
+    return ForkServer(checkout(version), python_of(version))
 
 
 class FormerFork:
@@ -101,11 +111,9 @@ class Releases:
         if name in self.upgraded:
             return Fork(module, arguments, directory, output)
         version = self.versions.get(name, self.version)
-        if version == NEO_2_0:
-            need(OLD_PYTHON)
         if module.startswith('neo.'):
             return FormerFork(version, module=module, arguments=arguments, directory=directory,
                               output=output)
         # A fork would not find a module that the test has written into the directory.
-        child = type('Former', (Child,), {'root': checkout(version)})
+        child = type('Former', (Child,), {'root': checkout(version), 'python': python_of(version)})
         return child(module, arguments, directory, output)

@@ -13,7 +13,6 @@ CLUSTER = 'a whole cluster'
 # .ci/run leaves the tests with these needs to `make release-check`.
 RELEASE_CHECK = 'the release check'
 OLD_PROCESSES = 'processes of a release before the previous one'    # unless marked `formats`
-OLD_PYTHON = 'Python 3.13 or older'     # with a newer one, every run leaves these tests out
 # Some long tests try only a sample of their cases, unless this is set.  Mark them `sampled`.
 ALL_CASES = os.environ.get('NEO_TEST_CASES') == 'all'
 PROC = os.environ.get('NEO_TEST_PROC', '/proc')         # see neo.tests.posix.interpreter

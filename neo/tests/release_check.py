@@ -27,10 +27,7 @@ PARTS = {
     'oldest-zodb': 'PATH=/usr/bin:$PATH LOWEST=yes tools/test-python 3.11 -k "not MariaDB"'
                    ' neo/tests/zodb/test_{suites,nested,retries,long_jobs,btree_merges}.py'
                    ' neo/tests/client/test_btree_conflicts.py',
-    # NEO 2.0 does not run on the default Python, so its processes are started here.
-    'oldest-python': 'PATH=/usr/bin:$PATH; ' + OTHER_PYTHON.format('3.11') + ' && tools/test-python'
-                     ' 3.11 neo/tests/process/test_{stored_formats,obsolete_peers}.py'
-                     ' neo/tests/process/test_upgrade.py::test_all_at_once',
+    'oldest-python': 'PATH=/usr/bin:$PATH; ' + OTHER_PYTHON.format('3.11'),
     'newest-python': OTHER_PYTHON.format('newest'),
     'sources': 'EXTRA=suites,sources tools/test-python default -k pgjsonb'
                ' neo/tests/migrate/test_{matrix,real_sources,sql_readers}.py &&'

@@ -2,7 +2,7 @@
 
 With --quick, a test is deselected as soon as it declares a need (needs.py) or imports one of
 PACKAGES, whether or not this machine has it.  So `make test` runs the same tests everywhere.
-With --gate, only the needs RELEASE_CHECK, OLD_PROCESSES and OLD_PYTHON deselect a test.
+With --gate, only the needs RELEASE_CHECK and OLD_PROCESSES deselect a test.
 """
 import os
 import sys
@@ -50,8 +50,6 @@ class Selection:
 
     # -- needs ------------------------------------------------------------------------------------
     def _leaves_out(self, what):
-        if what == needs.OLD_PYTHON:
-            return sys.version_info >= (3, 14)
         if self._is_quick:
             return not (self._is_essential and what == needs.CLUSTER)
         if what == needs.OLD_PROCESSES:

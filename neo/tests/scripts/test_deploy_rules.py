@@ -1,6 +1,7 @@
 """The safety rules of `neoctl deploy`, on described clusters and in temporary directories."""
 import getpass
 import os
+import shlex
 import shutil
 import subprocess
 import sys
@@ -203,11 +204,17 @@ def test_switches(scenario: Any) -> None:
     """Run a scenario in a mount namespace, where the directories for programs are empty."""
     need_program('unshare')
     hidden = os.path.dirname(CURRENT), release_switch.LINKS
-    needed = Path(sys.executable), Path(sys.executable).resolve(), PACKAGE
+    needed = Path(sys.executable), PACKAGE
     if any(path.is_relative_to(directory) for path in needed for directory in hidden):
         pytest.skip('Python or NEO is in %s or %s' % hidden)
-    confined = ['unshare', '--map-root-user', '--mount', 'sh', '-c',
-                'mount -t tmpfs none %s && mount -t tmpfs none %s && exec "$@"' % hidden, 'sh']
+    script = 'mount -t tmpfs none %s; mount -t tmpfs none %s' % hidden
+    python = Path(sys.base_prefix).resolve()
+    if python.is_relative_to(hidden[0]):
+        script = 'cd {0}; {1}; mkdir -p {0}; mount --no-canonicalize --bind . {0}; cd -'.format(
+            shlex.quote(str(python)), script)
+    elif Path(sys.executable).resolve().is_relative_to(hidden[1]):
+        pytest.skip('Python is in ' + hidden[1])
+    confined = ['unshare', '--map-root-user', '--mount', 'sh', '-ec', script + '; exec "$@"', 'sh']
     if subprocess.run([*confined, 'true'], capture_output=True).returncode:
         pytest.skip('mount namespaces are not available')
     code = 'from %s import %s as scenario; scenario()' % (__name__, scenario.__name__)
