@@ -47,9 +47,12 @@ class Repair:
         self._since: dict[Place, float] = {}    # when a place began to wait for connections
 
     def _read(self, place: Place) -> Any:
-        """Return a list with the first entry at or after `place`; raise BrokenData."""
+        """Return a list that begins with the first entry at or after `place`; raise BrokenData."""
         node, (tid, oid) = self._node, place
-        rest = tid + 1, node.placement, (self._damage.partition(place),), 1, 1
+        # A corrupt page of the tid index counts as damage of the record before it.  A query for one
+        # row would not reach that page.
+        rows = 1 if oid is None else 2
+        rest = tid + 1, node.placement, (self._damage.partition(place),), rows, 1
         found, _ = node.engine.transactions(tid, *rest) if oid is None else node.engine.records(
             tid, oid - 1 if oid else None, *rest)
         return found

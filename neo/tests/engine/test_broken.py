@@ -335,13 +335,14 @@ def test_only_the_records_of_a_broken_page_are_blamed(path):
     engine.close()
 
 
+@pytest.mark.parametrize('partitions', [(0, 1, 2), (0, 1)])
 @pytest.mark.parametrize('table', ['trans', 'obj'])
-def test_a_scan_returns_all_that_comes_before_a_broken_page(path, table):
+def test_a_scan_returns_all_that_comes_before_a_broken_page(path, table, partitions):
     def count_readable(max_rows):
         count = start = 0
         with pytest.raises(BrokenData):
             while True:
-                found, start = scan(start, MAX_ID, Placement(3), (0, 1, 2), max_rows, 99_999)
+                found, start = scan(start, MAX_ID, Placement(3), partitions, max_rows, 99_999)
                 count += len(found)
         return count
 

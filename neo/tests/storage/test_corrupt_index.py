@@ -37,13 +37,16 @@ def stop(script: Script) -> None:
     script.engine.close()
 
 
-def scan(script: Script, partitions: tuple[int, ...]) -> None:
-    """Read up to the damage, and let the storage try to repair it."""
+def scan(script: Script, partitions: tuple[int, ...]) -> int:
+    """Read up to the damage, and let the storage try to repair it.  Return the number of calls."""
     client = script.client('C9')
     answer = client.ask(DigestHistory(False, 0, None, 5000, partitions))
+    calls = 1
     while type(answer) is DigestHistory.Answer:
+        calls += 1
         answer = client.ask(DigestHistory(False, *answer.next, 5000, partitions))
     script.wait(.5)
+    return calls
 
 
 def test_the_damage_is_known_after_a_restart(path: str) -> None:
@@ -59,6 +62,6 @@ def test_the_damage_is_known_after_a_restart(path: str) -> None:
 def test_a_scan_of_some_partitions_blames_no_intact_record(path: str) -> None:
     """The storage would read that record again, and report the damage as resolved."""
     script = start(path)
-    scan(script, (0, 1))
+    assert scan(script, (0, 1)) < 20
     assert 'corrupt' in script.node.conditions.text
     stop(script)

@@ -210,7 +210,7 @@ class SqlReads(Engine):
         found, size = [], 0
         try:
             if not everything:
-                end = self._execute(sql.transactions_end, (start, last, SCAN_ROWS)).fetchone()
+                end = self._scan_end(sql.transactions_end, (start, last))
             span = start, end[0] if end else last
             max_rows = self._fitting(span, wanted, placement, max_rows, max_bytes)
             if everything:
@@ -263,7 +263,7 @@ class SqlReads(Engine):
             if everything:
                 query = sql.records, (*span, max_rows)
             else:
-                end = self._scan_end(span, max_rows)
+                end = self._scan_end(sql.records_end, span)
                 query = sql.some_records, (
                     *(span[:2] + end if end else span), wanted, *placement.sql_values, max_rows)
             with closing(self._execute(*query)) as cursor:
@@ -385,17 +385,17 @@ class SqlReads(Engine):
                 raise
             return None
 
-    def _scan_end(self, span, max_rows):
-        """Return the last key that this call may scan, or None for all.
-
-        If the tid index has a corrupt page ahead, advance by one key, so that no intact record on
-        the way is blamed.  A repair reads one row, and must still meet that page."""
-        try:
-            return self._execute(self._sql.records_end, (*span, SCAN_ROWS)).fetchone()
-        except self.Error as error:
-            if max_rows == 1 or not self._survives(error):
-                raise
-        return self._execute(self._sql.records_end, (*span, 0)).fetchone()
+    def _scan_end(self, query, span):
+        """Return the last key that this call may scan, or None for all.  It lies before any corrupt
+        page, so that the intact rows on the way are read, and not blamed."""
+        rows = SCAN_ROWS
+        while True:
+            try:
+                return self._execute(query, (*span, rows)).fetchone()
+            except self.Error as error:
+                if not rows or not self._survives(error):
+                    raise
+            rows //= 2
 
     def _is_before_corrupt_keys(self, span) -> bool:
         """Return whether a corrupt page of the tid index follows the first key.  The keys of that
