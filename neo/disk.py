@@ -11,7 +11,7 @@ import errno
 import os
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
-from stat import S_ISDIR, S_ISLNK
+from stat import S_ISDIR, S_ISLNK, S_ISREG
 
 from .platforms import IS_LINUX
 
@@ -20,6 +20,31 @@ ROOT = 0
 PR_SET_PDEATHSIG, PR_GET_PDEATHSIG = 1, 2
 UNSUPPORTED = errno.EINVAL, errno.ENOTSUP, errno.EOPNOTSUPP
 _libc = ctypes.CDLL(None)
+
+
+def exists(path: AnyPath) -> bool:
+    """Raise OSError if the answer is unknown.  Since Python 3.14, `Path.exists` takes a failing
+    disk for a missing file."""
+    return _mode(path) is not None
+
+
+def is_directory(path: AnyPath) -> bool:
+    """Raise OSError if the answer is unknown."""
+    return S_ISDIR(_mode(path) or 0)
+
+
+def is_file(path: AnyPath) -> bool:
+    """Raise OSError if the answer is unknown."""
+    return S_ISREG(_mode(path) or 0)
+
+
+def _mode(path: AnyPath) -> int | None:
+    try:
+        return os.stat(path).st_mode
+    except OSError as error:
+        if error.errno not in (errno.ENOENT, errno.ENOTDIR, errno.ELOOP):
+            raise
+    return None
 
 
 def fsync_path(path: str) -> None:

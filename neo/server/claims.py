@@ -11,7 +11,7 @@ from ..cluster.addresses import readable
 from ..cluster.writer_claims import merged
 from ..commands.base.admins import admin_addresses
 from ..commands.base.connection import Connection, connection_by_file, settings_by_file
-from ..disk import replace_file
+from ..disk import exists, replace_file
 from ..local.control import CONF
 from ..protocol.limits import MAX_NAME
 from ..protocol.packets import ClaimBackup
@@ -85,7 +85,7 @@ class Claims:
     @property
     def is_wanted(self) -> bool:
         """Whether another member may be waiting for this one to fall silent."""
-        return self._wanted.exists()
+        return exists(self._wanted)
 
     def of(self, site: str) -> WriterClaim | None:
         claims = merged(self.noted, self.saved.read())

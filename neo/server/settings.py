@@ -16,6 +16,7 @@ from ..configuration import options as daemons
 from ..configuration.conf_syntax import UsageError
 from ..configuration.option_values import address, path, time_to_keep
 from ..configuration.options import ADMIN, JSON, MASTER, STORAGE, Option
+from ..disk import exists
 from ..local import control
 from ..local.control import TO_ADMIN, TO_PAGE, TO_STORAGE
 from ..runtime.network.address_families import has_ipv6, has_only_ipv6
@@ -232,7 +233,7 @@ def _about_quotes(found: sources.Settings, settings: Settings) -> list[str]:
 
 def _is_surely_new(settings: Settings) -> bool:
     """An empty volume may also be about to join other servers, or to get a site from its backup."""
-    if not settings.is_alone or Path(settings.directory, control.CONF).exists():
+    if not settings.is_alone or exists(Path(settings.directory, control.CONF)):
         return False
     if volume.Volume(settings.directory).has_database:
         return False

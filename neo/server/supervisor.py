@@ -15,6 +15,7 @@ from typing import NamedTuple
 
 from ..cluster.addresses import is_loopback, readable
 from ..configuration.conf_syntax import UsageError
+from ..disk import exists
 from ..local import control
 from ..local.forked import Main
 from ..local.keeper import ALL_STOP, how
@@ -154,7 +155,7 @@ class Supervisor:
         self._log(INFO, 'serving cluster %s at %s, from %s' % (
             settings.cluster, readable((settings.host, settings.bind[1])), settings.directory))
         self._log(INFO, 'for the status, run: %s print summary' % self._neoctl)
-        if self._volume.has_database and not (self._volume.path / STATE).exists():
+        if self._volume.has_database and not exists(self._volume.path / STATE):
             self._log(WARNING, with_file(NO_STATE, self._neoctl))
         if self._volume.is_growing:
             self._log(INFO, 'NEO_MASTERS has changed: the other servers are added once all answer')

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import NamedTuple, cast
 
 from ..configuration.conf_syntax import UsageError
-from ..disk import fsync_path, make_directories, open_as_owner, replace_file
+from ..disk import exists, fsync_path, make_directories, open_as_owner, replace_file
 from ..local.control import CONF, is_container
 from ..master.leading.state import State, StateError, Store
 from ..protocol.limits import MiB
@@ -114,11 +114,11 @@ class Volume:
                              ' directory of its own' % self.path) from None
         if self.has_database:
             self._check_name(cluster)
-        elif not (self.path / CONF).exists():
+        elif not exists(self.path / CONF):
             self._check_empty()
 
     def _check_writable(self) -> None:
-        if not self.path.exists():
+        if not exists(self.path):
             raise UsageError('cannot create %s: create it for user %d' % (self.path, os.geteuid()))
         if os.statvfs(self.path).f_flag & os.ST_RDONLY:
             raise UsageError('%s is read-only: mount a writable volume there' % self.path)
@@ -151,12 +151,12 @@ class Volume:
         """This must also work on a full disk."""
         path = self.path / CONF
         data = text.encode()
-        if path.exists() and path.read_bytes() == data:
+        if exists(path) and path.read_bytes() == data:
             return
         try:
             replace_file(path, data)
         except OSError as error:
-            if error.errno not in (errno.ENOSPC, errno.EDQUOT) or not path.exists():
+            if error.errno not in (errno.ENOSPC, errno.EDQUOT) or not exists(path):
                 raise
             with open(path, 'r+b', opener=open_as_owner) as file:
                 file.write(data)
@@ -165,7 +165,7 @@ class Volume:
     @property
     def has_database(self) -> bool:
         path = self.path / DATABASE
-        return path.exists() and path.stat().st_size > 0
+        return exists(path) and path.stat().st_size > 0
 
     @property
     def is_full(self) -> bool:
@@ -176,7 +176,7 @@ class Volume:
     @property
     def is_damaged(self) -> bool:
         """Whether the storage has ever exited because this database is corrupt."""
-        return (self.path / DAMAGED).exists()
+        return exists(self.path / DAMAGED)
 
     def note_damage(self) -> None:
         with suppress(OSError):         # a restore still notices a storage that keeps exiting
@@ -184,11 +184,11 @@ class Volume:
 
     @property
     def awaits_restore(self) -> bool:
-        return (self.path / AWAITS_RESTORE).exists()
+        return exists(self.path / AWAITS_RESTORE)
 
     @property
     def was_set_aside(self) -> bool:
-        return (self.path / WAS_SET_ASIDE).exists()
+        return exists(self.path / WAS_SET_ASIDE)
 
     def await_restore(self) -> None:
         self._mark(AWAITS_RESTORE)
@@ -199,7 +199,7 @@ class Volume:
 
     def end_wait(self) -> None:
         for name in AWAITS_RESTORE, WAS_SET_ASIDE:
-            if (self.path / name).exists():
+            if exists(self.path / name):
                 (self.path / name).unlink()
                 fsync_path(str(self.path))
 
@@ -222,7 +222,7 @@ class Volume:
 
     @property
     def is_growing(self) -> bool:
-        return (self.path / GROWING).exists()
+        return exists(self.path / GROWING)
 
     def note_list(self, has_several: bool) -> None:
         """Call this before `write_conf`.  Only a change of the list begins a growth: with an
@@ -310,7 +310,7 @@ class Volume:
 
     def _unused_name(self) -> str:
         name = ASIDE % time.strftime('%Y-%m-%d-%H%M%S', time.gmtime())
-        while (self.path / name).exists():
+        while exists(self.path / name):
             name += '+'
         return name
 
@@ -331,24 +331,24 @@ class Volume:
 
     @property
     def is_being_set_aside(self) -> bool:
-        return (self.path / MOVING).exists()
+        return exists(self.path / MOVING)
 
     def finish_moves(self) -> None:
         """Before the nodes start, complete what a crash has interrupted, and return to the files
         that an operator has asked for."""
-        if (self.path / DELETING).exists():
+        if exists(self.path / DELETING):
             shutil.rmtree(self.path / DELETING)
         if self.is_being_set_aside:
             self.set_aside()
-        if (self.path / PUT_BACK).exists():
+        if exists(self.path / PUT_BACK):
             self._begin_return()
-        if (self.path / RETURNING).exists():
+        if exists(self.path / RETURNING):
             _move(list((self.path / RETURNING).iterdir()), self.path)
             self.end_wait()
             (self.path / RETURNING).rmdir()
 
     def _begin_return(self) -> None:
-        if not (self.path / PUT_BACK / DATABASE).exists():
+        if not exists(self.path / PUT_BACK / DATABASE):
             raise UsageError('%s has no %s: rename or remove that directory'
                              % (self.path / PUT_BACK, DATABASE))
         if self._files_of_nodes():

@@ -12,6 +12,7 @@ from ZODB.utils import u64
 
 from ..cluster.ids import tid_text
 from ..cluster.records.references import class_name
+from ..disk import exists
 from ..protocol.types import Encoding
 
 NAME = re.compile(r'removed-[0-9a-f]{16}-(?P<last>[0-9a-f]{16})-\w+')
@@ -51,7 +52,7 @@ def _read(directory: Path, last: int) -> Rescue:
         problem = 'Data.fs is corrupt: %s' % error
     if not problem and (not found or found[-1].tid != last):
         problem = 'Data.fs is incomplete: it should end with %s' % tid_text(last)
-    if not problem and (directory / MISSING_BLOBS).exists():
+    if not problem and exists(directory / MISSING_BLOBS):
         problem = 'some blobs no longer existed: the file %s lists them' % MISSING_BLOBS
     return Rescue(directory, found, problem)
 

@@ -1,14 +1,25 @@
-"""Which errors of a sync count.  /proc answers with EINVAL, as some shares do."""
+"""Which errors of a sync or a `stat` count.  /proc answers with EINVAL, as some shares do."""
 import os
 from pathlib import Path
 
 import pytest
 
 from ..backup.medium.syncing import FEW, fsync_paths
-from ..disk import fsync_descriptor, fsync_path
+from ..disk import exists, fsync_descriptor, fsync_path, is_directory, is_file
 from ..platforms import IS_LINUX
 
 pytestmark = pytest.mark.skipif(not IS_LINUX, reason='needs /proc')
+
+
+def test_a_failed_stat_does_not_pass_for_a_missing_file(tmp_path: Path) -> None:
+    (tmp_path / 'file').touch()
+    paths = tmp_path, tmp_path / 'file', tmp_path / 'missing', tmp_path / 'file/below'
+    answers = {exists: [True, True, False, False], is_directory: [True, False, False, False],
+               is_file: [False, True, False, False]}
+    for ask, expected in answers.items():
+        assert list(map(ask, paths)) == expected
+        with pytest.raises(OSError, match='too long'):
+            ask(tmp_path / ('x' * 300))
 
 
 def test_only_a_directory_may_lack_a_sync() -> None:

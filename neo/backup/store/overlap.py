@@ -9,6 +9,7 @@ from pathlib import Path
 from ...client.blobs.bucket.prefix import BucketClient
 from ...client.exception import BucketRefused
 from ...cluster.table.blob_settings import overlap, url_of
+from ...disk import is_file
 from ...jobs.bucket_deletion import ownership
 from ...protocol.types import Bucket
 from ..medium.bucket import BucketMedium
@@ -37,7 +38,7 @@ def _refuse_live_data(path: str) -> None:
 
 def _is_sqlite(path: Path) -> bool:
     with suppress(OSError):
-        if path.is_file():
+        if is_file(path):
             with path.open('rb') as file:
                 return file.read(len(SQLITE)) == SQLITE
     return False

@@ -14,7 +14,7 @@ from ...backup.store.errors import BackupError
 from ...backup.store.file_format import Name
 from ...cluster.ids import time_of
 from ...commands.base.connection import Connection
-from ...disk import makedirs_as_owner
+from ...disk import exists, is_directory, makedirs_as_owner
 from ..recovery import describe_running
 from .interface import REPLACED, WRITER, OwnBackup, SitePlace
 from .mixture import Mixture, find, move_new_files
@@ -71,7 +71,7 @@ class SiteDirectory(SitePlace):
 
     def earlier(self) -> list[str]:
         """Return the backups of lost clusters, oldest first."""
-        paths = [path for path in self._path.glob(EARLIER % '*') if path.is_dir()]
+        paths = [path for path in self._path.glob(EARLIER % '*') if is_directory(path)]
         if len(paths) > 1:
             paths.sort(key=self._age)
         return list(map(str, paths))
@@ -127,7 +127,7 @@ class SiteDirectory(SitePlace):
 
     def _owner(self) -> bytes | None:
         """Return the id of the cluster whose backup it has, if any."""
-        if not self._path.exists():
+        if not exists(self._path):
             return None
         with self.access.opened(str(self._path)) as directory:
             directory.inspect()
@@ -153,7 +153,7 @@ class SiteDirectory(SitePlace):
     def _unused(self, name: str) -> Path:
         """A mirror may have brought back the files that an earlier restore has moved."""
         names = chain([name], ('%s.%d' % (name, number) for number in count(2)))
-        return next(self._path / name for name in names if not (self._path / name).exists())
+        return next(self._path / name for name in names if not exists(self._path / name))
 
     def _move_into(self, moving: Path) -> None:
         """The files of transactions go last: while one is left, no other cluster writes here."""
@@ -164,12 +164,12 @@ class SiteDirectory(SitePlace):
 
     # -- two clusters in one backup ---------------------------------------------------------------
     def mixture(self) -> Mixture | None:
-        if not self._path.exists():
+        if not exists(self._path):
             return None
         with self.access.opened(self.location) as directory:
             found = find(directory)
         # A mirror may bring back files that were set aside.  The newer cluster is the site then.
-        if found is None or (self._path / (EARLIER % found.lost_id)).exists():
+        if found is None or exists(self._path / (EARLIER % found.lost_id)):
             return None
         return found
 

@@ -6,6 +6,7 @@ from hashlib import sha256
 from pathlib import Path
 
 from ...configuration.conf_syntax import UsageError, parse_sections
+from ...disk import exists
 from ...saved_files import normalized
 from ..changes import write_file
 from .config_files import ETC
@@ -30,7 +31,7 @@ def create(out: Path, endpoint: str | None) -> None:
     if not os.path.lexists(out / KEY):
         write_file(str(out / KEY), secrets.token_hex(32).encode() + b'\n', 0o600)
     path = out / CREDENTIALS
-    text = _read_credentials(path).decode() if path.exists() else TEMPLATE
+    text = _read_credentials(path).decode() if exists(path) else TEMPLATE
     if endpoint:
         text = merged(text, {PROFILE: {'endpoint_url': endpoint}})
     try:
@@ -98,11 +99,11 @@ def recover(out: Path, files: dict[str, bytes], keeps_key: bool) -> None:
     """Save the secrets among a machine's files.  This overwrites no other key."""
     for name in filter(is_key, files):
         path = out / KEY
-        if name != KEY or not keeps_key or path.exists():
+        if name != KEY or not keeps_key or exists(path):
             path = out / (OLD_KEY + sha256(files[name]).hexdigest()[:8])
         write_file(str(path), files[name], 0o600)
     credentials = _credentials_in(files)
-    if credentials and not (out / CREDENTIALS).exists():
+    if credentials and not exists(out / CREDENTIALS):
         write_file(str(out / CREDENTIALS), credentials, 0o600)
 
 

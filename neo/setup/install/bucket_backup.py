@@ -5,6 +5,7 @@ from pathlib import Path
 from typing import Any
 
 from ...configuration.conf_syntax import UsageError
+from ...disk import exists
 from ...saved_files import normalized
 from ..bundles.backup_secrets import CREDENTIALS, KEY, empty_values, is_key
 from ..bundles.config_files import ETC
@@ -21,7 +22,7 @@ def check_secrets(files: Mapping[str, bytes], key_path: Path = Path(ETC, KEY)) -
     if empty := empty_values(files[AWS]):
         raise UsageError("the backup's bucket has no %s: fill in %s, beside the bundles, and run"
                          ' `neoctl deploy`' % (', '.join(empty), CREDENTIALS))
-    present = key_path.read_bytes() if key_path.exists() else files[KEY]
+    present = key_path.read_bytes() if exists(key_path) else files[KEY]
     kept = [normalized(files[name]).strip() for name in files if is_key(name)]
     if normalized(present).strip() not in kept:
         raise UsageError('%s differs from the %s beside the bundles, and backups may need it: copy'

@@ -4,6 +4,7 @@ import os
 from pathlib import Path
 from urllib.parse import unquote, urlsplit
 
+from ...disk import exists, is_directory, is_file
 from ...storage.engine import adapter_of
 from ...storage.engine.mysql.mysql_server import DATABASE
 from .restarts import Values
@@ -49,12 +50,12 @@ def why_not_move(old: Location, new: Location, is_running: bool, may_be_empty: b
         return None
     if new is None:
         return 'it would start empty'
-    if not (new.is_file() and new.stat().st_size):
-        is_lost = isinstance(old, Path) and not old.exists()
-        if is_lost and new.parent.is_dir() and not os.listdir(new.parent):      # a new disk
+    if not (is_file(new) and new.stat().st_size):
+        is_lost = isinstance(old, Path) and not exists(old)
+        if is_lost and is_directory(new.parent) and not os.listdir(new.parent):      # a new disk
             return None
         return 'it would start empty'
     # `tar` keeps only whole seconds.
-    if isinstance(old, Path) and old.exists() and int(old.stat().st_mtime) > new.stat().st_mtime:
+    if isinstance(old, Path) and exists(old) and int(old.stat().st_mtime) > new.stat().st_mtime:
         return 'that file is older than %s' % old
     return None
