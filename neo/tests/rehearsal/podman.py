@@ -12,9 +12,10 @@ from .machine import Machine
 from .mishaps import expect
 
 SUITE, PYTHON_VERSION = 'trixie', '3.13'
+DEBIAN = 'docker.io/library/debian:13-slim'     # the base of the previous release's image
 PACKAGES = ('podman podman-compose crun netavark aardvark-dns nftables catatonit kubectl'
             ' git make socat curl')
-IMAGE_PACKAGES = 'ca-certificates curl tzdata'     # what a build can install
+IMAGE_PACKAGES = 'python3-venv ca-certificates curl'       # what a build can install
 # Podman's default limits may be above what the rehearsal is allowed to set.
 SETTINGS = '''
 [containers]
@@ -60,6 +61,7 @@ class Podman:
     def __init__(self, lab: Lab, layers: Sequence[Path] = ()) -> None:
         lab.substitute('Podman runs as root, without cgroups, and keeps its volumes in memory')
         lab.substitute("a loop starts Podman's health checks, instead of systemd's timers")
+        lab.substitute(DEBIAN + ' is a debootstrap tree')
         lab.substitute(python_image.SUBSTITUTION)
         self.lab = lab
         system = base_system()
@@ -70,9 +72,10 @@ class Podman:
         self.machine.run(MOUNTS + HEALTH_CHECKS)
         # Commands start in the home directory, and the manual's must start in a checkout.
         self.machine.run('git init; git remote add -f origin %s; git switch main' % REPOSITORY)
+        debs = lab.debs(IMAGE_PACKAGES, system)
+        self.import_image(DEBIAN, system, wheels=cache.wheels(PYTHON_VERSION), debs=debs)
         self.import_image(python_image.NAME, python_image.tree(system),
-                          wheels=cache.wheels(python_image.VERSION),
-                          debs=lab.debs(IMAGE_PACKAGES, system))
+                          wheels=cache.wheels(python_image.VERSION), debs=debs)
 
     def import_image(self, name: str, tree: Path, options: str = '', **downloads: Path) -> None:
         """Make an image of a directory. Like a machine, it installs packages from /mnt."""

@@ -7,7 +7,7 @@ from pathlib import Path
 from .. import python_image
 from ..cache import Failure
 from ..lab import Lab, wait_until
-from ..podman import base_system
+from ..podman import DEBIAN, base_system
 from . import cgroups
 from .engine import Engine
 from .internet import Internet
@@ -91,7 +91,9 @@ class Swarm:
         wait_until(lambda: node.machine.run('docker node ls'))
         self.managers.append(name)
 
-    def provide_python(self, node: Engine) -> None:
+    def provide_bases(self, node: Engine) -> None:
+        self.lab.substitute(DEBIAN + ' is a debootstrap tree')
+        node.import_image(DEBIAN, base_system())
         self.lab.substitute(python_image.SUBSTITUTION)
         node.import_image(python_image.NAME, python_image.tree(base_system()))
 

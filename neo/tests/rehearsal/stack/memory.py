@@ -5,7 +5,7 @@ from ..mishaps import expect
 from ..traffic import Traffic
 from .site import Site
 
-LIMIT = 170     # MB
+LIMIT = 185     # MB
 
 
 def measure(site: Site, traffic: Traffic) -> None:

@@ -5,11 +5,11 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import NamedTuple
 
-from .. import cache, python_image
+from .. import cache
 from ..docker.engine import Engine
 from ..docker.swarm import Swarm, open_swarm
 from ..lab import Lab
-from ..podman import PYTHON_VERSION, base_system
+from ..podman import DEBIAN, PYTHON_VERSION, base_system
 from . import plone_images, postgres_image
 
 EVENTS = '/var/log/docker-events.log'
@@ -17,7 +17,7 @@ RECORD_EVENTS = ("docker events --format '{{json .}}' -f type=container -f event
                  " -f event=health_status -f event=kill -f event=die >>%s &" % EVENTS)
 MOUNT_BACKUP = 'mkdir -p /srv/disk /srv/backup; mount --bind /srv/disk /srv/backup\n'
 PROXY = 'proxy'
-PROXY_DOCKERFILE = 'FROM %s\nRUN apt-get update && apt-get install -y socat\n' % python_image.NAME
+PROXY_DOCKERFILE = 'FROM %s\nRUN apt-get update && apt-get install -y socat\n' % DEBIAN
 
 
 class Event(NamedTuple):
@@ -47,7 +47,7 @@ def open_node(lab: Lab) -> Iterator[Swarm]:
         swarm.managers = [node.name]
         shutil.copytree(cache.wheels(PYTHON_VERSION), node.machine.path(plone_images.WHEELS),
                         dirs_exist_ok=True)
-        swarm.provide_python(node)
+        swarm.provide_bases(node)
         postgres_image.provide(node, system)
         plone_images.provide(node, system)
         lab.substitute('socat stands for Traefik')

@@ -16,7 +16,7 @@ DRAIN = 'Drain a machine'
 def install(site: Site) -> None:
     """Deploy the example for one container, which backs up into a directory."""
     site.form_swarm()
-    site.swarm.provide_python(site.swarm.manager)
+    site.swarm.provide_bases(site.swarm.manager)
     credentials = site.lab.manual.listing(PAGE, PREPARE, 'ini')
     (site.swarm.project / 'backup-aws.conf').write_text(site.complete(credentials))
     site.create_secrets()
