@@ -28,7 +28,7 @@ PARTS = {
                    ' neo/tests/zodb/test_{suites,nested,retries,long_jobs,btree_merges}.py'
                    ' neo/tests/client/test_btree_conflicts.py',
     'oldest-python': 'PATH=/usr/bin:$PATH; ' + OTHER_PYTHON.format('3.11'),
-    'newest-python': OTHER_PYTHON.format('newest'),
+    'newest-python': OTHER_PYTHON.format('3.15'),
     'sources': 'EXTRA=suites,sources tools/test-python default -k pgjsonb'
                ' neo/tests/migrate/test_{matrix,real_sources,sql_readers}.py &&'
                ' tools/test-oldest-sources',
