@@ -6,7 +6,6 @@ import os
 import subprocess
 import sys
 import sysconfig
-import venv
 from collections.abc import Callable
 from importlib.metadata import entry_points
 from pathlib import Path
@@ -80,7 +79,8 @@ def _boot(scratch: str) -> None:
 def _install() -> None:
     """Give all users an environment with this checkout, wherever that is."""
     environment = Path(BIN).parent
-    venv.create(environment, symlinks=True)
+    # The user neo may be unable to follow the links that lead to this Python, as those of pyenv.
+    shell('%s -m venv --without-pip %s' % (Path(sys.executable).resolve(), environment))
     packages, = environment.glob('lib/*/site-packages')
     for source, target in ((PACKAGE, packages / 'neo'),
                            (sysconfig.get_path('purelib'), environment / 'others')):
