@@ -11,11 +11,13 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+from ..releases import PREVIOUS_COMMIT
+
 ROOT = Path(__file__).parents[3]
 CACHE = Path(os.environ.get('NEO_REHEARSAL_CACHE') or ROOT / '.rehearsal').absolute()
 SUITE, PYTHON_VERSION = 'bookworm', '3.11'
 BASE_PACKAGES = 'python3,openssh-server,openssh-client,supervisor,iproute2,procps,ca-certificates'
-PINS = ROOT / 'neo/setup/files/tested.txt'
+PINS = 'neo/setup/files/tested.txt'
 
 
 class Failure(AssertionError):
@@ -100,18 +102,23 @@ def debian(suite: str = SUITE, packages: str = BASE_PACKAGES) -> Path:
 
 
 def wheels(python: str = PYTHON_VERSION) -> Path:
-    """Return the wheels that building and installing NEO needs: the newest, and the pinned."""
+    """Return the wheels that building and installing NEO needs: the newest, and those that this
+    release and the previous one pin."""
     project = tomllib.loads((ROOT / 'pyproject.toml').read_text())
     extras = project['project']['optional-dependencies']
     newest = [*project['build-system']['requires'], *project['project']['dependencies'],
               *extras['tls'], *extras['s3']]
-    pins = PINS.read_text() if PINS.exists() else ''
+    pins = [(ROOT / PINS).read_text(),
+            call('git', '-C', ROOT, 'show', '%s:%s' % (PREVIOUS_COMMIT, PINS))]
 
     def build(path: Path) -> None:
         download: list[str | Path] = [
             sys.executable, '-m', 'pip', 'download', '--quiet', '--dest', path,
             '--python-version', python, '--only-binary', ':all:']
         call(*download, *newest)
-        if pins:
-            call(*download, '--constraint', PINS, *newest, *extras['pymysql'])
+        for text in pins:
+            with tempfile.NamedTemporaryFile('w') as file:
+                file.write(text)
+                file.flush()
+                call(*download, '--constraint', file.name, *newest, *extras['pymysql'])
     return cached('wheels', (newest, pins, python), build)
