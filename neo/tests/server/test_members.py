@@ -297,7 +297,9 @@ def lost_site(new_server: NewServer, backup: Path, has_all_backups: bool) -> tup
     trio.lose(*trio.servers)
     first.wait_status('the site is in the backup')
     assert trio.refuses_applications()
-    return trio, first.wait_log('the site is in the backup')
+    # A server may hear of another one's backup before it has read its own.
+    place = str(backup) if has_all_backups else 'of the server'
+    return trio, first.wait_log('the site is in the backup ' + place)
 
 
 @release
