@@ -14,6 +14,7 @@ import ZODB
 
 from ...client.Storage import Storage
 from ...protocol.versions import NEO_2_8
+from ...server.claims import Claims
 from .. import former
 from ..advice import advised
 from ..daemons import wait_for
@@ -31,6 +32,17 @@ def site(new_server: NewServer, backup: Path) -> Trio:
     trio = Trio(new_server, BACKUP=backup).start()
     trio.edit('page')
     trio.wait_backup()
+    return trio
+
+
+def site_with_one_volume_left(new_server: NewServer, backup: Path) -> Trio:
+    """The first two servers have lost theirs."""
+    trio = site(new_server, backup)
+    first, second, third = trio.servers
+    # Until its first beat, a writer thinks that it is alone, and would never fall silent.
+    claims = Claims(str(third.directory))
+    wait_for(lambda: claims.is_wanted or not claims.saved.read(), 'a beat of the writer')
+    trio.lose(first, second)
     return trio
 
 
@@ -340,9 +352,8 @@ def test_a_person_may_begin_an_empty_site(new_server: NewServer, backup: Path,
 @pytest.mark.parametrize('restorer, empties_third', [(0, False), (2, False), (2, True)])
 def test_two_volumes_are_lost(new_server: NewServer, backup: Path, restorer: int,
                               empties_third: bool) -> None:
-    trio = site(new_server, backup)
+    trio = site_with_one_volume_left(new_server, backup)
     first, second, third = trio.servers
-    trio.lose(first, second)
     status = third.wait_status('If the earlier volumes are lost')
     restore = advised(status, 'earlier volumes are lost, run `neoctl restore --in-place`')
     if empties_third:
@@ -507,9 +518,8 @@ def test_a_restore_waits_for_a_site_that_is_starting(new_server: NewServer, back
 @release
 def test_a_restore_can_be_repeated_after_files_could_not_move(new_server: NewServer,
                                                               backup: Path) -> None:
-    trio = site(new_server, backup)
+    trio = site_with_one_volume_left(new_server, backup)
     first, second, third = trio.servers
-    trio.lose(first, second)
     make_silent(backup)
     fault = third.directory / 'setting-aside'
     fault.symlink_to('nowhere')
@@ -524,9 +534,8 @@ def test_a_restore_can_be_repeated_after_files_could_not_move(new_server: NewSer
 @release
 def test_a_restore_that_dies_between_two_servers_can_be_repeated(new_server: NewServer,
                                                                  backup: Path) -> None:
-    trio = site(new_server, backup)
+    trio = site_with_one_volume_left(new_server, backup)
     first, second, third = trio.servers
-    trio.lose(first, second)
     make_silent(backup)
     third.signal('neostorage', signal.SIGSTOP)          # so its server takes long to stop it
     with first.popen('neoctl', 'restore', '--in-place', '-y') as restore:
