@@ -49,6 +49,10 @@ def in_our_code(frame):
     return False
 
 
+# Signals come after calls and at the end of loops, so none comes before these lines of guarded.py.
+RELEASE_WITHOUT_WITH = ('_do', 'if taken:'), ('_do', 'lock.release()')
+
+
 @contextmanager
 def before_line(number, is_ours, function):
     """Call it as a signal handler does, before the n-th line, from now on, of code for which
@@ -61,7 +65,9 @@ def before_line(number, is_ours, function):
         if not is_ours(code):
             return None
         # No signal comes between a block of `with` and its end, where `line` is that of its head.
-        if event == 'line' and not linecache.getline(code.co_filename, line).split()[0] == 'with':
+        text = linecache.getline(code.co_filename, line).strip()
+        is_release = text.startswith('with ') or (code.co_name, text) in RELEASE_WITHOUT_WITH
+        if event == 'line' and not is_release:
             count += 1
             if count == number:
                 struck.append('%s:%d' % (code.co_filename, line))
