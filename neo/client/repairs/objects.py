@@ -124,9 +124,13 @@ def _check_still_reachable(container: Any, earlier: Connection) -> None:
     """Search after the commit, because a long search before it would cause conflicts.
     If the root did not lead to the parent in the past either, another database refers to it."""
     with opened(container._p_jar.db()) as fresh:
-        if not is_reachable(fresh, container._p_oid) and is_reachable(earlier, container._p_oid):
-            raise RepairError('the parent has been replaced or deleted, so the site does not have'
-                              ' the copy')
+        if is_reachable(fresh, container._p_oid) or not is_reachable(earlier, container._p_oid):
+            return
+    if len(container._p_jar.db().databases) == 1:
+        raise RepairError('the parent has been replaced or deleted, so the site does not have'
+                          ' the copy')
+    LOGGER.warning('the root no longer leads to the parent, so the site has the copy only if'
+                   ' another database refers to that parent')
 
 
 def _by_path_of(container: Any, connection: Connection) -> Any:
@@ -160,7 +164,9 @@ def _places(old: Any, new: Any) -> dict[bytes, bytes]:
     past = old._p_jar
     live = new._p_jar
     places = {old._p_oid: new._p_oid}
-    with suppress(POSError):            # the item may not need the one that cannot be loaded
+    # The item may not need one that cannot be loaded, or that refers to a database that a restored
+    # file lacks.
+    with suppress(POSError, KeyError):
         while True:
             old = getattr(old, '__parent__', None)
             new = getattr(new, '__parent__', None)

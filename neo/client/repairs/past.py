@@ -15,7 +15,7 @@ from ZODB.Connection import Connection, TransactionMetaData
 from ZODB.FileStorage import FileStorage
 from ZODB.POSException import POSKeyError
 from ZODB.serialize import ObjectWriter, referencesf
-from ZODB.utils import load_current, p64, z64
+from ZODB.utils import load_current, p64, u64, z64
 
 from ..exception import SnapshotExpired
 from .transactions import RepairError, Restart, find
@@ -33,6 +33,7 @@ def open_past(connection: Connection, past: Past | None) -> Iterator[Any]:
         yield past
     elif isinstance(past, int):
         with closing(connection.db().open(TransactionManager(), before=p64(past))) as earlier:
+            _connect_to_quiet_databases(earlier)
             try:
                 yield earlier
             except SnapshotExpired:     # its advice, to retry, cannot help here
@@ -49,6 +50,17 @@ def open_past(connection: Connection, past: Past | None) -> Iterator[Any]:
         with closing(ZODB.DB(storage, database_name=connection.db().database_name)) as db:
             db.classFactory = connection.db().classFactory
             yield db.open(TransactionManager())
+
+
+def _connect_to_quiet_databases(earlier: Connection) -> None:
+    """Let references lead into the other databases that have had no commit since that time.
+    ZODB would refuse to open them there, because it takes that time for their future."""
+    for name, db in earlier.db().databases.items():
+        end = p64(u64(db.lastTransaction()) + 1)
+        if name not in earlier.connections and end < earlier.before:
+            other = db.open(earlier.transaction_manager, before=end)
+            other.connections = earlier.connections
+            earlier.connections[name] = other
 
 
 def check_same_database(live: Connection, past: Connection, oids: Iterable[bytes]) -> None:

@@ -260,12 +260,40 @@ def test_references_into_a_second_database() -> None:
         with pytest.raises(RepairError, match='third database'):
             recover_item(unrelated.open(TransactionManager()).root(), 'news', connection)
         root.clear()
-        author.name = 'anna'            # ZODB opens no past after a database's last commit
         manager.commit()
         news = recover_item(root, 'news', past)
         assert news.author is author and news.weak() is author
         with pytest.raises(RepairError, match="database 'users': assign it"):
             recover_item(root, 'author', past)
+
+
+@pytest.mark.parametrize('source', ['tid', 'file'])
+def test_a_folder_above_refers_to_a_second_database(database: Database, source: str) -> None:
+    with closing(ZODB.DB(None, databases=database.db.databases, database_name='users')):
+        author = Page()
+        database.connection.get_connection('users').add(author)
+        database.commit()
+        site = Folder()
+        site.author = author
+        folder = site.add('en', PersistentMapping(news=Page(title='news')))
+        database.add(site)
+        past = database.now() if source == 'tid' else database.copy()
+        del folder['news']
+        database.commit()
+        assert recover_item(folder, 'news', past).title == 'news'
+
+
+def test_a_parent_that_was_moved_into_a_second_database(database: Database,
+                                                        caplog: pytest.LogCaptureFixture) -> None:
+    with closing(ZODB.DB(None, databases=database.db.databases, database_name='archive')):
+        folder = database.add(OOBTree({'news': Page(title='news')}))
+        past = database.now()
+        del folder['news']
+        database.connection.get_connection('archive').root.folder = folder
+        database.connection.root().clear()
+        database.commit()
+        assert recover_item(folder, 'news', past).title == 'news'
+        assert 'only if another database refers to that parent' in caplog.text
 
 
 def test_an_item_that_another_connection_has_added_meanwhile_stays(database: Database) -> None:
