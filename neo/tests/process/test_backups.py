@@ -130,6 +130,19 @@ def test_the_off_site_copy_of_a_linked_directory_has_its_files(tmp_path: Path, n
     assert site.copied() == ['first.neobackup', 'second.neobackup']
 
 
+@pytest.mark.parametrize('name', ['STACK', 'main'])
+def test_an_off_site_copy_keeps_the_blobs_of_an_unmounted_disk(tmp_path: Path, name: str) -> None:
+    site = OffSite(tmp_path, name)
+    linked = tmp_path / 'disk' / 'blobs'
+    linked.mkdir(parents=True)
+    (linked / 'blob').touch()
+    (site.backup / 'blobs').symlink_to(linked)
+    assert site.run() == 0
+    shutil.rmtree(linked)
+    assert site.run() != 0
+    assert (tmp_path / 'neo-copy' / name / 'blobs' / 'blob').exists()
+
+
 def test_an_hourly_copy_does_not_begin_during_the_previous_one(tmp_path: Path) -> None:
     site = OffSite(tmp_path, 'STACK')
     with site.script.open() as held:
