@@ -44,6 +44,8 @@ def _mode(path: AnyPath) -> int | None:
     except OSError as error:
         if error.errno not in (errno.ENOENT, errno.ENOTDIR, errno.ELOOP):
             raise
+    except ValueError:                  # no file has a null byte in its name
+        pass
     return None
 
 

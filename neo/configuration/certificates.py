@@ -27,7 +27,7 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from ..cluster.nodes.roles import (ADMIN, CLIENT, MASTER, NODE, NODES, READER, STORAGE, role_among,
                                    with_article)
-from ..disk import makedirs_as_owner, open_as_owner
+from ..disk import exists, makedirs_as_owner, open_as_owner
 from ..saved_files import read_normalized
 from .conf_syntax import UsageError
 from .option_values import CERTIFICATES
@@ -147,7 +147,7 @@ def revoke(directory: Path, name: str, now: datetime, is_stolen: bool = False) -
 def how_to_distribute(path: Path, section: str) -> str:
     """Return the advice for a changed ca.crt.  `neoctl init` keeps its CA beside cluster.json."""
     directory = path.parent.resolve()
-    if directory.name == CA and directory.with_name('cluster.json').exists():
+    if directory.name == CA and exists(directory.with_name('cluster.json')):
         return ('Nodes and applications need new bundles for this to take effect: see "%s" in'
                 ' docs/security.md' % section)
     return 'Copy %s to all nodes and clients' % path
@@ -410,7 +410,7 @@ def save(contents: Mapping[Path, tuple[bytes, int]], renew: bool) -> None:
                 made.append(places[path])
                 file.write(data)
                 file.flush()
-                if renew and path.exists():
+                if renew and exists(path):
                     like(path, file.fileno(), mode)
                 os.fsync(file.fileno())
         if renew:

@@ -8,7 +8,7 @@ import sys
 import time
 from pathlib import Path
 
-from ..disk import open_as_owner
+from ..disk import exists, open_as_owner
 from . import pidfd
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -162,7 +162,7 @@ class Process:
 
     # -- what it says -------------------------------------------------------------------------
     def log(self):
-        return self.output.read_text(errors='replace') if self.output.exists() else ''
+        return self.output.read_text(errors='replace') if exists(self.output) else ''
 
     def tail(self, lines=5):
         """The end of it."""

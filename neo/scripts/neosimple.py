@@ -19,6 +19,7 @@ from ..commands.cert import AUTHORITY_LIFETIME, LIFETIME
 from ..configuration.option_sources import CREDENTIALS, NEOSIMPLE_CERT, variable
 from ..configuration.options import (ADMIN_PORT, MASTER_PORT, Parser, UsageError, cluster_name,
                                      integer, typed)
+from ..disk import exists
 from ..local import commands
 from ..local.cluster import LocalCluster
 from ..local.keeper import Keeper
@@ -220,10 +221,10 @@ def make_certificates(folder, roles):
         raise ClusterError('--tls needs cryptography 42 or later: pip install cryptography')
     now = datetime.now(timezone.utc)
     try:
-        if not folder.exists():
+        if not exists(folder):
             certificates.init(folder, AUTHORITY_LIFETIME, False, now)
         for role in roles:
-            if not (folder / (role + '.crt')).exists():
+            if not exists(folder / (role + '.crt')):
                 certificates.issue(folder, role, role, [], LIFETIME, False, now)
     except UsageError as e:
         raise ClusterError(e)

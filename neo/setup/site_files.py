@@ -10,6 +10,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
+from ..disk import exists, is_file
 from .site_services import Service
 
 # The directory may be an instance, have instances, or be a project with backend/instance.
@@ -36,7 +37,7 @@ class ServerSettings(NamedTuple):
 
 def _files(directory: Path, patterns: Iterable[str]) -> list[Path]:
     found = {path.resolve(): path for pattern in patterns
-             for path in sorted(directory.glob(pattern)) if path.is_file()}
+             for path in sorted(directory.glob(pattern)) if is_file(path)}
     return sorted(found.values())
 
 
@@ -53,7 +54,7 @@ def servers(directory: Path, known: list[Service], parts: list[Path]) -> Iterato
     else:
         confs = _files(directory, [place + name for place in PLACES
                                    for name in ('zeo*.conf', 'etc/zeo*.conf')])
-    if not confs and (directory / 'etc/zope.conf').exists():
+    if not confs and exists(directory / 'etc/zope.conf'):
         confs = _files(directory.parent, ['zeo.conf', '*/zeo.conf', '*/etc/zeo.conf'])
     of_services = list(filter(None, map(_server_of, known)))
     nearby = {conf.resolve() for conf in confs}
@@ -93,7 +94,7 @@ def _server_of(service: Service) -> ServerSettings | None:
     if not files and not given['conf']:
         given['conf'] = _built_in_confs(service)
     conf = Path(service.path(given['conf'][-1])) if given['conf'] else None
-    if not files and not (conf and conf.is_file()):
+    if not files and not (conf and is_file(conf)):
         return None
     address = given['address'][-1] if given['address'] else None
     is_plain = service.is_usual and any(map(ZEO_PROGRAM.search, service.words))
@@ -162,7 +163,7 @@ def _nearest(conf: Path, directory: Path) -> set[str]:
 
 def _pythons_in(programs: list[Path]) -> set[str]:
     # Only the directory is resolved: the interpreter itself is a link out of the environment.
-    return {str(path.resolve() / 'python') for path in programs if (path / 'python').exists()}
+    return {str(path.resolve() / 'python') for path in programs if exists(path / 'python')}
 
 
 def through_links(path: Path, directory: Path, known: list[Service]) -> Path:

@@ -8,6 +8,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
+from ..disk import is_file
 from . import service_variables
 
 # A file hides those of the same name in the later directories: see systemd.unit(5).
@@ -43,7 +44,7 @@ class Service(NamedTuple):
         """Yield the text of each script that the command names, without its comments."""
         for path in self.paths():
             with suppress(OSError):
-                if path.is_file() and 0 < path.stat().st_size < MAX_SCRIPT_SIZE:
+                if is_file(path) and 0 < path.stat().st_size < MAX_SCRIPT_SIZE:
                     text = _read(path)
                     if text.startswith('#!'):
                         yield re.sub(r'(?m)^[ \t]*#(?!!).*', '', text)
@@ -85,7 +86,7 @@ def _visible(root: Path, pattern: str) -> list[Path]:
         for path in (root / directory).glob(pattern):
             found.setdefault(path.name, path)
     # A masked unit is a link to /dev/null.
-    return [found[name] for name in sorted(found) if found[name].is_file()]
+    return [found[name] for name in sorted(found) if is_file(found[name])]
 
 
 def _programs(path: Path, user: str | None, inherited: Mapping[str, str],
@@ -124,7 +125,7 @@ def _variables(section: str, inherited: Mapping[str, str]) -> dict[str, str]:
 
 def _files(directory: Path, patterns: Iterable[str]) -> list[Path]:
     return [path for pattern in patterns for path in sorted(directory.glob(pattern))
-            if path.is_file()]
+            if is_file(path)]
 
 
 def _read(path: Path) -> str:

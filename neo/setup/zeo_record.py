@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from ..configuration.conf_syntax import UsageError
+from ..disk import exists
 from . import old_database
 from .bundles.ancestry import IF_LOST
 from .bundles.sites import LAYOUT, read_site
@@ -67,7 +68,7 @@ def held_site(out: Path) -> HeldSite | None:
 
 
 def make_etc(etc: Path) -> None:
-    if not etc.exists():
+    if not exists(etc):
         etc.mkdir()
         etc.chmod(0o755)                # whatever the umask: nodes and applications read in it
 
@@ -86,7 +87,7 @@ def find_directory(given: Path, etc: Path) -> Path:
     installed = read_json(str(etc / 'installed.json'))
 
     def fits(directory: Path) -> bool:
-        if not (directory / LAYOUT).exists():
+        if not exists(directory / LAYOUT):
             return False
         return not installed or read_site(directory).layout.id == installed['id']
 

@@ -10,6 +10,7 @@ from typing import NamedTuple
 from ZConfig.datatypes import asBoolean
 
 from ..configuration.conf_syntax import UsageError
+from ..disk import exists, is_directory, is_file
 from . import served_file, site_files
 from .bundles.layout import addresses_of
 from .install.checks import is_local
@@ -73,14 +74,14 @@ def find(directory: Path, included: str, services: list[Service], user: str | No
     `included` is NEO's storage section.  Raise UsageError unless there is one FileStorage, and each
     instance could use that section in its place.  `etc` keeps what a running ZEO answers.
     """
-    if not directory.is_dir():
+    if not is_directory(directory):
         raise UsageError('there is no directory %s' % directory)
     given = directory.absolute()
     directory = directory.resolve()
     parts = sorted(directory.glob('parts/*/etc/zope.conf'))
     # Some sites without buildout have a directory `parts` too.
     signs = ['buildout.cfg', '.installed.cfg', *['bin/' + path.parents[1].name for path in parts]]
-    has_buildout = bool(parts) and any((directory / sign).exists() for sign in signs)
+    has_buildout = bool(parts) and any(exists(directory / sign) for sign in signs)
     if has_buildout:
         paths = {path.parents[1].name: path for path in parts}
     else:
@@ -240,7 +241,7 @@ def _served(directory: Path, clients: list[ZopeConf], services: list[Service], p
 
 
 def _address(settings: ServerSettings) -> str:
-    if settings.address or settings.conf is None or not settings.conf.is_file():
+    if settings.address or settings.conf is None or not is_file(settings.conf):
         return settings.address or ''
     text = settings.conf.read_text(errors='surrogateescape')
     found = ZEO_SECTION.search(text)    # a <syslog> has an address too
@@ -378,7 +379,7 @@ def policies(server: ZeoServer, zopes: Instances) -> dict[str, str]:
 
 
 def _interpreter(script: Path) -> str:
-    first = script.read_text(errors='replace').partition('\n')[0] if script.is_file() else ''
+    first = script.read_text(errors='replace').partition('\n')[0] if is_file(script) else ''
     words = first.removeprefix('#!').split()
     if not words or 'python' not in os.path.basename(words[0]):
         raise UsageError('%s does not name its interpreter: give that with --python' % script)

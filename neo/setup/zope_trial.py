@@ -14,6 +14,7 @@ from subprocess import CompletedProcess
 from typing import NamedTuple
 
 from ..configuration.conf_syntax import UsageError, one_line
+from ..disk import is_file
 from .grammar import CLUSTER
 from .install.checks import programs_directory
 from .install.services import call
@@ -88,7 +89,7 @@ def connect(account: Account, python: str, with_eggs: Path | None, included: str
     """
     command = [python, '-P']            # Zope's script imports nothing from the working directory
     if with_eggs and 'No module named' in account.run(*command, '-c', 'import ZODB').stdout:
-        if not with_eggs.is_file():
+        if not is_file(with_eggs):
             return False
         command.append(str(with_eggs))
     done = account.run(*command, '-c', program % ('%include ' + included))

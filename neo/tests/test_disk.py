@@ -13,11 +13,10 @@ pytestmark = pytest.mark.skipif(not IS_LINUX, reason='needs /proc')
 
 def test_a_failed_stat_does_not_pass_for_a_missing_file(tmp_path: Path) -> None:
     (tmp_path / 'file').touch()
-    paths = tmp_path, tmp_path / 'file', tmp_path / 'missing', tmp_path / 'file/below'
-    answers = {exists: [True, True, False, False], is_directory: [True, False, False, False],
-               is_file: [False, True, False, False]}
+    paths = [tmp_path / name for name in ('.', 'file', 'missing', 'file/below', 'null\0')]
+    answers = {exists: paths[:2], is_directory: paths[:1], is_file: paths[1:2]}
     for ask, expected in answers.items():
-        assert list(map(ask, paths)) == expected
+        assert list(filter(ask, paths)) == expected
         with pytest.raises(OSError, match='too long'):
             ask(tmp_path / ('x' * 300))
 

@@ -175,6 +175,14 @@ def test_no_product_code_runs_neobackup_by_a_command_line():
     assert not found, '\n'.join(found)
 
 
+def test_no_product_code_takes_a_failing_disk_for_a_missing_file():
+    """These methods of `Path` do so since Python 3.14.  neo/disk.py has functions that do not."""
+    question = re.compile(r'(?<!\bindex)(?<!\bentry)\.(exists|is_dir|is_file)\(\)')
+    found = [module for path, module in modules()
+             if not within(module, ['neo.tests']) and question.search(path.read_text())]
+    assert not found
+
+
 def reached_from(*roots):
     """Return the names that these modules import, directly or through other modules of NEO."""
     paths = {module: path for path, module in modules()}

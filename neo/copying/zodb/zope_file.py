@@ -12,6 +12,7 @@ from urllib.parse import urlsplit
 import ZConfig
 
 from ...client.environment import RELSTORAGE_READ_ONLY
+from ...disk import is_file
 from ...history.errors import MigrationError
 from .sections import Section, parse
 
@@ -47,7 +48,7 @@ class ZopeFile:
         if not uri.startswith(PREFIX):
             return None
         path, name = file_of(uri)
-        if not Path(path).is_file():    # a pipe can be read only once
+        if not is_file(path):           # a pipe can be read only once
             return None
         try:
             lines = Path(path).read_text().split('\n')

@@ -18,7 +18,7 @@ from ...commands.base.locking import locked
 from ...commands.cert import AUTHORITY_LIFETIME, LIFETIME
 from ...configuration import certificates
 from ...configuration.options import MASTER_PORT, UsageError
-from ...disk import fsync_path, make_directories
+from ...disk import exists, fsync_path, make_directories
 from ..grammar import CLUSTER, DATA
 from ..own_machine import installed_as, own_record
 from . import backup_secrets, changeover, config_files, hosts_and_masters, sites, writing
@@ -68,7 +68,7 @@ def run(options: Options) -> list[str]:
         return create(options, out)
     if options.hosts or options.data or options.port:
         raise UsageError('a list of hosts, --data and --port are only for a new cluster')
-    if not (out / LAYOUT).exists():
+    if not exists(out / LAYOUT):
         raise UsageError('%s has no cluster: give the directory that `neoctl init HOST…` wrote,'
                          ' with --out. %s' % (out, IF_LOST))
     with ExitStack() as locks:
@@ -152,7 +152,7 @@ def create(options: Options, out: Path) -> list[str]:
     name = CLUSTER if options.cluster is None else options.cluster
     if not re.fullmatch(r'[^\W_][\w.-]{0,63}', name, re.A):
         raise UsageError('-c: %r is not a name of up to 64 letters, digits and ._-' % name)
-    if (out / LAYOUT).exists():
+    if exists(out / LAYOUT):
         raise UsageError('%s already has a cluster: change it with --add, --remove or --renew, or'
                          ' give another directory with --out' % out)
     hosts = list(map(host_name, options.hosts))
@@ -171,7 +171,7 @@ def create(options: Options, out: Path) -> list[str]:
     return [*overview(layout, out), '', *advice(layout, out),
             'Keep %s safe%s: its CA can issue certificates for the cluster.' % (out, place),
             *['It is inside a checkout of NEO: move it out before you copy the checkout anywhere.']
-            * any((parent / 'tools/install').exists() for parent in final.parents),
+            * any(exists(parent / 'tools/install') for parent in final.parents),
             *_backup_advice(options, layout, out),
             'Next, run: ' + deploy_command(out)]
 
@@ -203,8 +203,8 @@ def issue(out: Path, holders: list[str], now: datetime) -> None:
     for holder in holders:
         name = file_name(holder)
         hosts = [] if holder in ROLES else [holder, *certificates.HERE]
-        exists = any(map(os.path.lexists, certificates.files(out / CA, name)))
-        certificates.issue(out / CA, name, ROLES.get(holder, roles.NODE), hosts, LIFETIME, exists,
+        is_old = any(map(os.path.lexists, certificates.files(out / CA, name)))
+        certificates.issue(out / CA, name, ROLES.get(holder, roles.NODE), hosts, LIFETIME, is_old,
                            now)
 
 
@@ -306,7 +306,7 @@ def change(options: Options, own: Site, other: Site | None) -> list[str]:
     issue(out, holders, now)
     if host and host not in layout.hosts:
         certificates.revoke(out / CA, file_name(host), now)
-        if other and certificates.files(other.out / CA, guest_name(layout, host))[0].exists():
+        if other and exists(certificates.files(other.out / CA, guest_name(layout, host))[0]):
             certificates.revoke(other.out / CA, guest_name(layout, host), now)
         bundle_path(out, host).unlink(missing_ok=True)
     if other:

@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from ...configuration.conf_syntax import UsageError
+from ...disk import exists
 from ...own_version import __version__
 from .config_files import template
 
@@ -55,7 +56,7 @@ def own_release() -> Release | None:
 
 def _has_own_init() -> bool:
     path = PACKAGE / '__init__.py'
-    return path.exists() and b'own_version' in path.read_bytes()
+    return exists(path) and b'own_version' in path.read_bytes()
 
 
 def package_files(package: Path) -> Files:

@@ -7,6 +7,7 @@ from typing import NamedTuple
 from ...configuration import options
 from ...configuration.conf_syntax import (DEFAULT, INCLUDE, UsageError, check_keys, parse_sections,
                                           split_header)
+from ...disk import is_directory, is_file
 from ...saved_files import normalized
 from ...storage.engine import adapter_of
 from .config_files import SECTIONS
@@ -115,11 +116,18 @@ def _appended_sections(name: str, data: bytes) -> Sections:
     return sections
 
 
+def _settings_files(directory: Path) -> list[Path]:
+    """Leave out the files of editors.  `glob` would take an unreadable directory for empty."""
+    if not is_directory(directory):
+        return []
+    return sorted(path for path in directory.iterdir() if path.match('[!.#]*[!~]'))
+
+
 def read_settings(layout: Layout, out: Path) -> Settings:
     """Read the settings beside a cluster's bundles; raise UsageError."""
     files = {}
-    for path in sorted((out / DIRECTORY).glob('[!.#]*[!~]')):
-        if not path.is_file() or not re.fullmatch(r'\w[\w.@-]*', path.name, re.A):
+    for path in _settings_files(out / DIRECTORY):
+        if not is_file(path) or not re.fullmatch(r'\w[\w.@-]*', path.name, re.A):
             raise UsageError('%s is not a file with a name of letters, digits and ._-: rename it,'
                              ' or move it away' % path)
         if RESERVED.fullmatch(path.name):

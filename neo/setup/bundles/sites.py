@@ -10,6 +10,7 @@ from ...cluster.nodes import roles
 from ...commands.cert import LIFETIME
 from ...configuration import certificates
 from ...configuration.conf_syntax import UsageError
+from ...disk import exists
 from .layout import APPLICATION, CA, Layout, Site, guest_name
 
 LAYOUT = 'cluster.json'
@@ -36,7 +37,7 @@ def other_site(own: Site, given: str | None) -> Site | None:
     if given is None and own.layout.other_site == UNKNOWN:
         raise UsageError(REJOIN % (own.out, ' --dir ' + shlex.quote(str(own.out))))
     out = Path(given) if given is not None else _other_directory(own)
-    other = read_site(out) if (out / LAYOUT).exists() else None
+    other = read_site(out) if exists(out / LAYOUT) else None
     if given is None and (other is None or _other_directory(other) != own.out.resolve()):
         raise UsageError('the second site is no longer in %s: give its directory with --other-site,'
                          ' or forget it with --other-site %s' % (out, NONE))
@@ -66,7 +67,7 @@ def admit(guest: Site, host: Site, renewed: list[str], now: datetime) -> None:
     """Let `host`'s CA issue the certificates that `guest` lacks, and those that are `renewed`."""
     for holder in *guest.layout.hosts, APPLICATION:
         name = guest_name(guest.layout, holder)
-        exists = any(map(os.path.lexists, certificates.files(host.out / CA, name)))
-        if holder in renewed or not exists:
+        is_old = any(map(os.path.lexists, certificates.files(host.out / CA, name)))
+        if holder in renewed or not is_old:
             certificates.issue(host.out / CA, name, roles.CLIENT if holder == APPLICATION else
-                               roles.READER, [], LIFETIME, exists, now)
+                               roles.READER, [], LIFETIME, is_old, now)

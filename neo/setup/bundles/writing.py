@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Any
 
 from ...configuration.conf_syntax import UsageError
+from ...disk import exists
 from ..changes import write_file
 from ..grammar import OUT
 from . import ancestry, backup_secrets, changeover, config_files, settings
@@ -117,6 +118,6 @@ def save(layout: Layout, out: Path, final: Path, bundles: Bundles) -> None:
     write_file(str(out / 'neoctl.conf'),
                config_files.operator_conf(layout, final / CA, trusted).encode(), 0o644)
     conf = out / settings.DIRECTORY / settings.CONF
-    if not conf.exists():
+    if not exists(conf):
         write_file(str(conf), settings.SITE.encode(), 0o644)
     write_file(str(out / LAYOUT), json.dumps(asdict(layout), indent=2).encode(), 0o644)

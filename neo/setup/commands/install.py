@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 
 from ...commands.base.arguments import argument, flag
 from ...configuration.conf_syntax import UsageError
+from ...disk import exists
 from .base import SetupCommand, timeout_option
 
 if TYPE_CHECKING:
@@ -80,7 +81,7 @@ class Install(SetupCommand):
         mode = machine.Mode(self.restart or _is_alone(), self.restart, timeout=self.timeout,
                             has_used_backup=used_backup.is_recorded(out, bundle.layout))
         machine.install(bundle, mode, self, scratch)
-        is_in_directory = (out / ancestry.FILE).exists()        # and not copied alone
+        is_in_directory = exists(out / ancestry.FILE)           # and not copied alone
         if bundle.host == bundle.layout.backup_host and is_in_directory and not self.dry_run:
             used_backup.record(out, bundle.layout)
 

@@ -19,6 +19,7 @@ from ...cluster.monitoring.summary import Data
 from ...cluster.table.policies import CHOSEN, KEEP_HISTORY, POLICIES
 from ...commands.base.arguments import argument, flag
 from ...configuration.conf_syntax import UsageError
+from ...disk import exists
 from ..grammar import CLUSTER, OUT
 from .base import SetupCommand
 
@@ -174,7 +175,7 @@ class ReplaceZeo(SetupCommand):
         out = zeo_record.find_directory(self.directory, Path(ETC))
         if out != self.directory:
             print('note: continuing with the keys in %s' % out, flush=True)
-        is_new = not (out / sites.LAYOUT).exists()
+        is_new = not exists(out / sites.LAYOUT)
         name, host = (CLUSTER, HOST) if is_new else _existing(out)
         included = STORAGE_CONF % name
         services = site_services.read(Path('/'), self.site.absolute())
@@ -182,7 +183,7 @@ class ReplaceZeo(SetupCommand):
             choice, zopes = zeo_site.find(self.site, included, services, self.user, self.python,
                                           Path(ETC))
         except zeo_site.AlreadySwitched:
-            is_watched = Path(ETC, old_database.NAME).exists()  # not after a move by NEO 2.6
+            is_watched = exists(Path(ETC, old_database.NAME))   # not after a move by NEO 2.6
             if own_record() and not is_watched:
                 _watch(zeo_record.read(out))
             raise

@@ -20,6 +20,7 @@ from ...cli.job_pipe import Question
 from ...cluster.monitoring import health, summary
 from ...cluster.table.stored import version_of
 from ...configuration.conf_syntax import UsageError
+from ...disk import exists
 from ...protocol.types import NodeKind
 from ...protocol.versions import FINALIZED
 from ...runtime.ask import NoAnswer
@@ -89,7 +90,7 @@ class Agent:
                     for path in (CURRENT, release_switch.PREVIOUS)
                     if record and (found := _environment(path))}
         return {'id': record.get('id'), 'serial': record.get('serial', 0), 'releases': releases,
-                'ca': ca.read_text() if ca.exists() else None,
+                'ca': ca.read_text() if exists(ca) else None,
                 'ancestry': record.get('ancestry', [])}
 
     def installed(self) -> tuple[dict[str, Any], dict[str, str]]:
@@ -98,7 +99,7 @@ class Agent:
         names = 'neo.conf', 'monitor.conf', 'ca.crt', 'node.crt', 'node.key', KEY
         paths = [Path(ETC, name) for name in (*names, *record.get('site files', ()))]
         return record, {path.name: b64encode(path.read_bytes()).decode()
-                        for path in paths if path.exists()}
+                        for path in paths if exists(path)}
 
     def install_certificates(self, packed: str, must_restart: bool, out: str) -> None:
         """Install only the files that running nodes reload.  With `must_restart`, the next plan

@@ -11,6 +11,7 @@ from ...cluster.addresses import parse_list
 from ...commands.base.locking import locked
 from ...configuration import certificates
 from ...configuration.conf_syntax import DEFAULT, UsageError, parse_sections
+from ...disk import exists
 from ..bundles import backup_secrets, changeover, init, settings, sites, writing
 from ..bundles.changeover import Changeover
 from ..bundles.config_files import ETC, OTHER, neo_conf
@@ -46,7 +47,7 @@ def run(options: init.Options) -> list[str]:
         raise UsageError('--recover needs the name of a machine, and takes no option but --out')
     out = Path(options.out)
     hosts = [init.host_name(host) for host in options.hosts]
-    if (out / sites.LAYOUT).exists():
+    if exists(out / sites.LAYOUT):
         with locked(str(out), sites.BUSY % out):
             return _complete(out, hosts, options.recover == 'stolen')
     machines, lines = _survey(hosts)
@@ -193,7 +194,7 @@ def _adopt_site_files(out: Path, machine: Installed) -> list[str]:
         path = out / settings.DIRECTORY / name
         if '%s/%s' % (ETC, name) not in machine.record.get('site files', ()):
             continue
-        if not path.exists():
+        if not exists(path):
             write_file(str(path), data, 0o600)
         elif path.read_bytes() != data:
             notes.append('%s has another %s/%s than %s/%s: check which is right.'

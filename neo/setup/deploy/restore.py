@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Any
 
 from ...configuration.conf_syntax import UsageError
+from ...disk import exists
 from ..bundles.layout import ADMIN
 from ..changes import changing_machine, read_json
 from ..grammar import OUT
@@ -26,7 +27,7 @@ Ask = Callable[..., Any]
 def backup_machine(directory: str | None, is_in_place: bool) -> Iterator[tuple[Ask, str]]:
     """Lock the machine, and yield the function that sends it requests, and the cluster's name."""
     out = Path(directory or OUT)
-    if out.exists() and _has_cluster(out):
+    if exists(out) and _has_cluster(out):
         yield from _over_ssh(out, is_in_place)
     elif directory is None and _has_backup(is_in_place):
         with changing_machine() as scratch:
@@ -44,7 +45,7 @@ def backup_machine(directory: str | None, is_in_place: bool) -> Iterator[tuple[A
 
 def _has_cluster(out: Path) -> bool:
     from ..bundles import sites
-    return (out / sites.LAYOUT).exists()
+    return exists(out / sites.LAYOUT)
 
 
 def _has_backup(is_in_place: bool) -> bool:

@@ -12,6 +12,7 @@ from ...cli.confirmation import Declined, Unasked, guard
 from ...cluster.formatting import printable
 from ...commands.base.locking import locked
 from ...configuration.conf_syntax import UsageError
+from ...disk import exists
 from ..bundles import sites, used_backup, writing
 from ..bundles.ancestry import IF_LOST, UNDONE
 from ..bundles.config_files import CURRENT
@@ -38,7 +39,7 @@ class Options(withdrawal.Options, Protocol):
 
 def deploy(options: Options) -> None:
     out = Path(options.directory)
-    if not (out / sites.LAYOUT).exists():
+    if not exists(out / sites.LAYOUT):
         raise UsageError('%s has no cluster: give the directory that `neoctl init` wrote with'
                          ' --dir. %s. For a new cluster, first run `neoctl init HOST…%s`'
                          % (out, IF_LOST, writing.directory_option(out)))

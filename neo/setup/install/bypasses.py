@@ -6,6 +6,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from ...cluster.monitoring import health
+from ...disk import exists
 from ...protocol.packets import PrepareStop, SetBypassSlow
 from ...protocol.types import NodeInfo, NodeKind
 from ...protocol.versions import NEO_2_7
@@ -73,7 +74,7 @@ class Bypasses:
         A slow storage that is not bypassed yet could be between the last check and the stop."""
         if not slow or not description.bypass_slow:
             return ''
-        if self._has_suspended.exists():
+        if exists(self._has_suspended):
             # The operator has turned it on again, and decides from now on.
             self._marker.unlink(missing_ok=True)
             return ''
@@ -87,7 +88,7 @@ class Bypasses:
         return '%s is slow, and must be up to date first' % ', '.join(slow)
 
     def _try_to_resume(self) -> bool:
-        if not self._marker.exists():
+        if not exists(self._marker):
             return True
         if not self._set_policy(is_on=True):
             return False

@@ -5,7 +5,7 @@ from pathlib import Path
 
 from ...cluster.table.earlier_backup import SUFFIX, EarlierBackup
 from ...configuration.conf_syntax import UsageError, one_line
-from ...disk import fsync_path
+from ...disk import exists, fsync_path
 from ..bundles.config_files import ETC, NEO_CONF
 from ..bundles.layout import Layout
 from ..bundles.release import order
@@ -47,7 +47,7 @@ class BackupSearch:
         nodes as soon as they can write to their directory, and a backup can be read only later."""
         if self._is_possible:
             self._changes.add('write %s' % FILE, self._write)
-        elif FILE.exists():
+        elif exists(FILE):
             self._changes.add('remove %s' % FILE, _remove)
 
     def plan_search(self, python: str) -> None:

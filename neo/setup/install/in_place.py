@@ -8,6 +8,7 @@ from typing import NamedTuple
 
 from ...cli.job_pipe import Question
 from ...configuration.conf_syntax import UsageError
+from ...disk import exists
 from ..bundles.config_files import BACKUP_JOB
 from ..grammar import UNTIL_STOPPED
 from .bucket_backup import restart_backup
@@ -28,7 +29,7 @@ def nightly_command() -> Nightly | None:
     """Return what the installed service runs: an operator may have given it another directory,
     and a key."""
     for path in map(Path, service_manager().files_of(BACKUP)):
-        if path.exists() and (nightly := read_service(path.read_text(errors='replace'))):
+        if exists(path) and (nightly := read_service(path.read_text(errors='replace'))):
             return nightly
     return None
 

@@ -8,7 +8,7 @@ from hashlib import sha256
 from pathlib import Path
 
 from ...configuration.conf_syntax import UsageError
-from ...disk import fsync_path
+from ...disk import exists, fsync_path
 from ..bundles.config_files import CURRENT, RELEASES
 from ..bundles.release import Release, check_step
 from . import checks, environments
@@ -77,7 +77,7 @@ class Programs:
                                            sha256(repr(recipe).encode()).hexdigest()[:8])
             if current and current.directory == self.directory:         # changed by hand
                 self.directory += '-again'
-            built = inspect(self.directory) if Path(self.directory, COMPLETE).exists() else None
+            built = inspect(self.directory) if exists(Path(self.directory, COMPLETE)) else None
             self.is_built = built is not None and built.has(release, extras)
         self.is_current = current is not None and current.directory == self.directory
         self._may_downgrade = may_downgrade
@@ -121,7 +121,7 @@ class Programs:
     def _remove_unused(self) -> None:
         used = {*map(os.path.realpath, (CURRENT, PREVIOUS, FALLBACK, sys.prefix))}
         for path in Path(RELEASES).glob('[0-9]*'):
-            if os.path.realpath(path) not in used and (path / 'pyvenv.cfg').exists():
+            if os.path.realpath(path) not in used and exists(path / 'pyvenv.cfg'):
                 shutil.rmtree(path)
 
     def switch(self) -> None:
