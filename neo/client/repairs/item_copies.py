@@ -76,17 +76,14 @@ class ItemCopy:
     def _is_item_of_another(self, oid: bytes, folder: Any) -> bool:
         """Return whether it is an item of Zope, and neither in the folder nor, like a portlet, a
         part of a copied object."""
-        try:
+        with suppress(POSKeyError, BrokenData, AttributeError):
             found = self._past.get(oid)
             if not hasattr(type(found), 'manage_workspace'):    # as all items of Zope have
                 return False
             if str(found.getId()).startswith('++'):     # no folder accepts such a name
                 return False
             return not (self._was_in(folder, oid) or self._has_copied_parent(found))
-        except (POSKeyError, BrokenData, AttributeError):
-            return False
-        except KeyError:                # it refers to a database that a restored file lacks
-            return True                 # so the walk through the live database decides
+        return False
 
     def _collect(self, needs_copy: Callable[[bytes, Any], bool]) -> None:
         self._copied = {self._item}

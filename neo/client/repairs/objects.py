@@ -164,9 +164,7 @@ def _places(old: Any, new: Any) -> dict[bytes, bytes]:
     past = old._p_jar
     live = new._p_jar
     places = {old._p_oid: new._p_oid}
-    # The item may not need one that cannot be loaded, or that refers to a database that a restored
-    # file lacks.
-    with suppress(POSError, KeyError):
+    with suppress(POSError):            # the item may not need the one that cannot be loaded
         while True:
             old = getattr(old, '__parent__', None)
             new = getattr(new, '__parent__', None)

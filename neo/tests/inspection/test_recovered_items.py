@@ -267,33 +267,30 @@ def test_references_into_a_second_database() -> None:
             recover_item(root, 'author', past)
 
 
-@pytest.mark.parametrize('source', ['tid', 'file'])
-def test_a_folder_above_refers_to_a_second_database(database: Database, source: str) -> None:
-    with closing(ZODB.DB(None, databases=database.db.databases, database_name='users')):
-        author = Page()
-        database.connection.get_connection('users').add(author)
-        database.commit()
-        site = Folder()
-        site.author = author
-        folder = site.add('en', PersistentMapping(news=Page(title='news')))
-        database.add(site)
-        past = database.now() if source == 'tid' else database.copy()
+def test_the_parent_refers_to_a_database_without_later_commits(database: Database) -> None:
+    ZODB.DB(None, databases=database.db.databases, database_name='users')
+    author = Page()
+    database.connection.get_connection('users').add(author)
+    database.commit()
+    folder = database.add(PersistentMapping(author=author, news=Page(author=author)))
+    past = database.now()
+    for name in 'first', 'second':      # the second call gets the past from ZODB's pool
         del folder['news']
         database.commit()
-        assert recover_item(folder, 'news', past).title == 'news'
+        assert recover_item(folder, 'news', past).author is author, name
 
 
 def test_a_parent_that_was_moved_into_a_second_database(database: Database,
                                                         caplog: pytest.LogCaptureFixture) -> None:
-    with closing(ZODB.DB(None, databases=database.db.databases, database_name='archive')):
-        folder = database.add(OOBTree({'news': Page(title='news')}))
-        past = database.now()
-        del folder['news']
-        database.connection.get_connection('archive').root.folder = folder
-        database.connection.root().clear()
-        database.commit()
-        assert recover_item(folder, 'news', past).title == 'news'
-        assert 'only if another database refers to that parent' in caplog.text
+    ZODB.DB(None, databases=database.db.databases, database_name='archive')
+    folder = database.add(OOBTree({'news': Page(title='news')}))
+    past = database.now()
+    del folder['news']
+    database.connection.get_connection('archive').root.folder = folder
+    database.connection.root().clear()
+    database.commit()
+    assert recover_item(folder, 'news', past).title == 'news'
+    assert 'only if another database refers to that parent' in caplog.text
 
 
 def test_an_item_that_another_connection_has_added_meanwhile_stays(database: Database) -> None:
