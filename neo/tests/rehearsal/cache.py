@@ -83,7 +83,11 @@ def _remove_if_abandoned(path: Path) -> None:
 
 
 def require(program: str, package: str) -> None:
-    if not shutil.which(program):
+    if shutil.which(program):
+        return
+    CACHE.mkdir(parents=True, exist_ok=True)
+    with open(CACHE / 'apt.lock', 'w') as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)        # apt would refuse a part that starts beside another
         if subprocess.run([ROOT / 'tools/install-packages', package]).returncode:
             raise Failure('%s is not installed' % package)
 
