@@ -1,5 +1,8 @@
 """tools/make-venv: it replaces a broken environment, and nothing else."""
+import os
 import subprocess
+import sys
+import venv
 from pathlib import Path
 
 import pytest
@@ -23,3 +26,14 @@ def test_a_folder_with_other_files_is_kept(tmp_path: Path) -> None:
     (tmp_path / 'Data.fs').touch()
     assert 'has other files' in refused(tmp_path)
     assert (tmp_path / 'Data.fs').exists()
+
+
+@pytest.mark.long
+def test_an_activated_environment_without_pip_is_replaced(tmp_path: Path) -> None:
+    """`uv venv` makes such environments."""
+    folder = tmp_path / 'venv'
+    venv.create(folder, symlinks=True)
+    path = [folder / 'bin', Path(sys.base_prefix, 'bin'), *os.get_exec_path()]
+    activated = {'PATH': os.pathsep.join(map(str, path))}
+    subprocess.run([MAKE_VENV, folder], env=activated, check=True, timeout=120)
+    subprocess.run([folder / 'bin/python', '-m', 'pip', '--version'], check=True, timeout=60)
