@@ -130,6 +130,29 @@ def test_wrong_settings(cluster: None, capsys: pytest.CaptureFixture[str], name:
     assert {path: path.read_bytes() for path in OUT.rglob('*.*')} == before
 
 
+def make_unreadable(path: Path) -> None:
+    """Stand for a failing disk, or a missing permission, which would not stop root."""
+    path.rename('unreadable')
+    path.symlink_to('x' * 300)
+
+
+@pytest.mark.long
+def test_unreadable_settings_do_not_pass_for_none(cluster: None) -> None:
+    (SETTINGS / 'aws.conf').write_text('[default]\n')
+    before = renewed(HOSTS[0])
+    make_unreadable(SETTINGS)
+    assert neoctl.main(['init', '--renew']) == 1
+    assert read_bundle('%s/%s.tar' % (OUT, HOSTS[0])).settings == before.settings
+
+
+@pytest.mark.parametrize('command', [['deploy'], ['init', '--renew']], ids=' '.join)
+def test_an_unreadable_directory_does_not_pass_for_a_lost_one(
+        cluster: None, capsys: pytest.CaptureFixture[str], command: list[str]) -> None:
+    make_unreadable(OUT)
+    assert neoctl.main(command) == 1
+    assert 'too long' in capsys.readouterr().err
+
+
 def test_edits_are_told_from_changes_of_the_bundle() -> None:
     original = {'admin': {'alert-email': 'a', 'http': 'h'}, 'master': {'autostart': '3'}}
     edited = {'admin': {'alert-email': 'a', 'http': 'mine'}, 'master': {'autostart': '3'}}
