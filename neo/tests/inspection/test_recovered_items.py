@@ -373,6 +373,33 @@ def test_a_recovery_fails_if_what_the_caller_has_read_is_no_longer_current(
     assert 'news' not in database.tree()['folder']
 
 
+def test_a_recovery_does_not_drop_a_conflicting_change_of_the_caller(database: Database) -> None:
+    tree = database.add(OOBTree({'folder': OOBTree({'news': Page()}), 'page': Page(text='old')}))
+    past = database.now()
+    del tree['folder']['news']
+    database.commit()
+    tree['page'].text = 'of the caller'
+    with database.db.transaction() as connection:
+        connection.root.tree['page'].text = 'of an editor'
+    with pytest.raises(ConflictError):
+        recover_item(tree['folder'], 'news', past)
+    assert 'news' not in database.tree()['folder']
+
+
+def test_a_retry_does_not_drop_a_checked_read_of_another_database(database: Database) -> None:
+    ZODB.DB(None, databases=database.db.databases, database_name='users')
+    folder = database.add(Contested(news=Page()))
+    past = database.now()
+    del folder['news']
+    database.commit()
+    users = database.connection.get_connection('users')
+    users.root()._p_activate()
+    users.readCurrent(users.root())
+    Contested.edits = ['a']
+    with pytest.raises(ConflictError):
+        recover_item(folder, 'news', past)
+
+
 def test_a_parent_that_was_replaced_meanwhile_is_reported(database: Database) -> None:
     folder = database.add(OOBTree({'news': Page(), 'events': Page()}))
     past = database.now()
@@ -380,6 +407,19 @@ def test_a_parent_that_was_replaced_meanwhile_is_reported(database: Database) ->
     database.commit()
     with database.db.transaction() as connection:
         connection.root.tree = OOBTree(connection.root.tree)
+    with pytest.raises(RepairError, match='the site does not have the copy'):
+        recover_item(folder, 'news', past)
+
+
+def test_a_parent_far_below_the_root_that_was_deleted_meanwhile_is_reported(
+        database: Database) -> None:
+    folder = OOBTree({'news': Page()})
+    database.add(OOBTree({'section': Page(folder=folder)}))
+    past = database.now()
+    del folder['news']
+    database.commit()
+    with database.db.transaction() as connection:
+        del connection.root.tree['section']
     with pytest.raises(RepairError, match='the site does not have the copy'):
         recover_item(folder, 'news', past)
 
