@@ -353,6 +353,35 @@ def test_a_scan_returns_all_that_comes_before_a_broken_page(path, table, partiti
     engine.close()
 
 
+def test_a_scan_of_some_partitions_reaches_the_last_transaction_before_a_broken_page(path):
+    def readable(*partitions):
+        tids, start = [], 0
+        with pytest.raises(BrokenData):
+            while True:
+                found, start = engine.transactions(start, MAX_ID, Placement(3), partitions, 9, 9999)
+                tids += [metadata.tid for metadata in found]
+        return tids
+
+    break_page(path, 'trans', 1)
+    engine = SqliteEngine(path)
+    assert sorted(readable(0) + readable(1, 2)) == readable(0, 1, 2)
+    engine.close()
+
+
+def test_changes_outlast_the_search_for_a_broken_page(path):
+    """The search ends before that page, so the call succeeds although SQLite has met it."""
+    break_page(path, 'trans', 1)
+    engine = SqliteEngine(path)
+    engine.put('before', 1)
+    assert engine.transactions(0, MAX_ID, Placement(3), (0, 1), 1, 9999)[0]
+    engine.put('after', 2)
+    engine.commit()
+    engine.close()
+    engine = SqliteEngine(path)
+    assert (engine.get('before'), engine.get('after')) == (1, 2)
+    engine.close()
+
+
 def test_a_broken_page_met_among_changes(path):
     """SQLite would give up all that was changed since the last commit."""
     break_page(path, 'obj', 5)

@@ -59,6 +59,17 @@ def test_the_damage_is_known_after_a_restart(path: str) -> None:
     stop(script)
 
 
+def test_the_damage_is_known_after_it_has_spread_to_the_blamed_key(path: str) -> None:
+    script = start(path)
+    scan(script, (0, 1, 2, 3))
+    stop(script)
+    break_page(path, 'obj_tid_oid', 0)
+    script = start(path)
+    script.wait(.5)
+    assert 'corrupt' in script.node.conditions.text
+    stop(script)
+
+
 def test_a_scan_of_some_partitions_blames_no_intact_record(path: str) -> None:
     """The storage would read that record again, and report the damage as resolved."""
     script = start(path)
