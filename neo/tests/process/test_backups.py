@@ -15,7 +15,7 @@ from neo.cluster.ids import moment
 from neo.scripts import neoctl
 
 from ..daemons import Cluster
-from ..needs import need_program
+from ..needs import need_program, need_root
 from ..pages import DOCS, text
 from .test_tls import files
 
@@ -143,9 +143,53 @@ def test_an_off_site_copy_keeps_the_blobs_of_an_unmounted_disk(tmp_path: Path, n
     assert (tmp_path / 'neo-copy' / name / 'blobs' / 'blob').exists()
 
 
+def test_the_off_site_copy_of_linked_settings_has_their_files(tmp_path: Path) -> None:
+    site = OffSite(tmp_path, 'main')
+    settings = tmp_path / 'neo-cluster'
+    (settings / 'backup.key').touch()
+    settings.symlink_to(settings.rename(tmp_path / 'disk').name)
+    assert site.run() == 0
+    assert (tmp_path / 'neo-copy/neo-cluster/backup.key').exists()
+
+
 def test_an_hourly_copy_does_not_begin_during_the_previous_one(tmp_path: Path) -> None:
     site = OffSite(tmp_path, 'STACK')
     with site.script.open() as held:
         fcntl.flock(held, fcntl.LOCK_EX)
         assert site.run() == 1
     assert site.copied() == []
+
+
+def fetch(directory: Path, name: str) -> None:
+    """Fetch two files as docs/lost-machine.md does.  All its paths lead into `directory`."""
+    need_program('rsync')
+    blocks = re.findall(r'^ *```sh\n(.*?)^ *```', text('lost-machine.md'), re.S | re.M)
+    script, = [block for block in blocks if 'vault:neo-copy/' + name in block]
+    script = re.sub(' /| vault:', ' ./', script)
+    assert not re.search(r':|\.\.', script), 'it would leave the directory of the test'
+    (directory / 'neo-copy/neo-cluster').mkdir(parents=True)
+    (directory / 'neo-copy' / name).mkdir()
+    for file in 'first.neobackup', 'second.neobackup':
+        (directory / 'neo-copy' / name / file).write_text('of the copy')
+    subprocess.run(['sh', '-ec', script], cwd=directory, check=True)
+
+
+def test_a_machine_without_a_directory_for_backups_fetches_the_copy(tmp_path: Path) -> None:
+    fetch(tmp_path, 'main')
+    assert (tmp_path / 'srv/backup/main/first.neobackup').exists()
+
+
+@pytest.mark.parametrize('name', ['STACK', 'main'])
+def test_a_fetch_follows_a_link_and_overwrites_no_file(tmp_path: Path, name: str) -> None:
+    if name == 'STACK':
+        need_root()
+    disk = tmp_path / 'disk'
+    disk.mkdir()
+    (disk / 'first.neobackup').write_text('present')
+    (tmp_path / 'srv/backup').mkdir(parents=True)
+    (tmp_path / 'srv/backup' / name).symlink_to(disk)
+    fetch(tmp_path, name)
+    assert (disk / 'first.neobackup').read_text() == 'present'
+    assert (disk / 'second.neobackup').read_text() == 'of the copy'
+    if name == 'STACK':
+        assert (disk / 'second.neobackup').stat().st_uid == 1000
