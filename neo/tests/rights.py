@@ -1,4 +1,4 @@
-"""Tests that need files which can't be written to, where root runs them."""
+"""Tests that need files which can't be written to or looked at, where root runs them."""
 import ctypes
 from contextlib import contextmanager
 
@@ -26,3 +26,9 @@ def as_everybody():
     finally:
         sets[0] = former
         call(libc.capset)
+
+
+def make_unknown(path):
+    """Put a link there whose `stat` fails for every user, as that of a file on a failing disk."""
+    path.unlink(missing_ok=True)
+    path.symlink_to('x' * 300)

@@ -1,4 +1,5 @@
 """Which errors of a sync or a `stat` count.  /proc answers with EINVAL, as some shares do."""
+import errno
 import os
 from pathlib import Path
 
@@ -19,6 +20,16 @@ def test_a_failed_stat_does_not_pass_for_a_missing_file(tmp_path: Path) -> None:
         assert list(filter(ask, paths)) == expected
         with pytest.raises(OSError, match='too long'):
             ask(tmp_path / ('x' * 300))
+
+
+@pytest.mark.parametrize('code', [errno.EIO, errno.ESTALE, errno.ENOTCONN, errno.EACCES])
+def test_the_errors_of_disks_and_shares_count(monkeypatch: pytest.MonkeyPatch, code: int) -> None:
+    def fail(path: str) -> None:
+        raise OSError(code, os.strerror(code))
+
+    with pytest.raises(OSError, match=os.strerror(code)), monkeypatch.context() as patch:
+        patch.setattr(os, 'stat', fail)
+        exists('file')
 
 
 def test_only_a_directory_may_lack_a_sync() -> None:

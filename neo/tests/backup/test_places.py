@@ -3,6 +3,8 @@ from contextlib import closing
 from pathlib import Path
 from typing import Any
 
+import pytest
+
 from ...backup.access import Access
 from ...backup.store.directory import Directory
 from ...copying.plan import Plan as Options
@@ -12,6 +14,7 @@ from ...restoring.in_place.point import Chooser
 from ...restoring.places import earlier_than
 from ...restoring.places.directory import SiteDirectory
 from ...restoring.resolve import Request
+from ..rights import make_unknown
 from .handmade import add, summary
 from .watched import console_for
 
@@ -33,6 +36,19 @@ def test_the_latest_complete_backup_counts(tmp_path: Path) -> None:
     assert site.latest() == second != first
     back_up(tmp_path, b'third', 5, complete=False)
     assert site.latest() == second
+
+
+def test_a_backup_on_a_failing_disk_does_not_pass_for_none(tmp_path: Path) -> None:
+    make_unknown(tmp_path / 'backup')
+    with pytest.raises(OSError, match='too long'):
+        SiteDirectory(str(tmp_path / 'backup'), Access()).is_foreign(b'new')
+
+
+def test_an_older_backup_does_not_stand_in_for_one_on_a_failing_disk(tmp_path: Path) -> None:
+    back_up(tmp_path / 'earlier-00000000', b'older', 10)
+    make_unknown(tmp_path / 'earlier-11111111')
+    with pytest.raises(OSError, match='earlier-11111111'):
+        SiteDirectory(str(tmp_path), Access()).latest()
 
 
 def test_finishing_a_move_leaves_the_own_backup_in_place(tmp_path: Path) -> None:

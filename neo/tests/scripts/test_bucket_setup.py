@@ -13,6 +13,7 @@ from ...setup.bundles.release import own_release
 from ...setup.bundles.sites import read_site
 from ...setup.install.bucket_backup import check_secrets, restore_advice
 from ..advice import advised
+from ..rights import make_unknown
 from . import test_setup
 from .test_setup import HOSTS, OUT, Init, all_files, bundle
 
@@ -68,6 +69,9 @@ def test_the_key_is_never_replaced(init: Init) -> None:
     check_secrets(files, installed)
     with pytest.raises(UsageError, match='backups may need it'):
         check_secrets({**files, 'backup.key': b'0' * 64}, installed)
+    make_unknown(installed)
+    with pytest.raises(OSError, match='too long'):
+        check_secrets(files, installed)
 
 
 @pytest.mark.long

@@ -19,6 +19,7 @@ from ...setup.deploy import target
 from ...setup.install.bucket_backup import check_secrets
 from ..advice import advised
 from ..former import NEO_2_3, checkout
+from ..rights import make_unknown
 
 HOST = '192.0.2.1'              # nothing connects to it
 OUT = Path('neo-cluster')
@@ -118,6 +119,15 @@ def test_the_secrets_of_the_backup(keeps_key: bool, site_files: dict[str, bytes]
     after = backup_secrets.added_to(site_files, new)
     assert (after == before) == keeps_key and before['backup.key'] in after.values()
     check_secrets(after, lost.out / 'backup.key')
+
+
+@pytest.mark.parametrize('name', [backup_secrets.KEY, backup_secrets.CREDENTIALS])
+def test_a_secret_on_a_failing_disk_is_not_replaced(tmp_path: Path, name: str) -> None:
+    files = {backup_secrets.KEY: b'other', 'aws.conf': backup_secrets.TEMPLATE.encode()}
+    make_unknown(tmp_path / name)
+    with pytest.raises(OSError, match=name):
+        backup_secrets.recover(tmp_path, files, keeps_key=True)
+    assert (tmp_path / name).is_symlink()
 
 
 @pytest.mark.long

@@ -23,6 +23,7 @@ from ..advice.test_backups_and_migrations import ctl
 from ..cluster.test_health import described
 from ..daemons import Cluster
 from ..master.test_finalize import settled
+from ..rights import make_unknown
 
 HOST = '192.0.2.1'              # nothing connects to it
 # A new value for each key, by what the plan says of it.  A new option has to get its place here.
@@ -159,6 +160,19 @@ def test_a_stopped_node_moves_only_with_its_data() -> None:
     new.unlink()
     old.rename('disk/misspelled')
     assert refusal() == 'it would start empty'
+
+
+@pytest.mark.parametrize('has_copy', [False, True])
+def test_a_database_on_a_failing_disk_does_not_pass_for_lost(has_copy: bool) -> None:
+    """The node would start empty, or with a copy that may be older."""
+    old = Path('old')
+    new = Path('disk/new')
+    new.parent.mkdir()
+    if has_copy:
+        new.write_text('data')
+    make_unknown(old)
+    with pytest.raises(OSError, match='too long'):
+        why_not_move(old, new, False, False)
 
 
 def test_a_node_does_not_move_to_the_file_of_another() -> None:

@@ -10,9 +10,11 @@ import pytest
 from ...configuration.conf_syntax import UsageError
 from ...local.control import CONF
 from ...protocol.limits import MiB
-from ...server.volume import (DATABASE, DELETING, MOVING, PUT_BACK, RESERVE, RETURNING, STATE,
-                              WAS_SET_ASIDE, Volume, how_to_return)
+from ...server.volume import (AWAITS_RESTORE, DAMAGED, DATABASE, DELETING, GROWING, MOVING,
+                              PUT_BACK, RESERVE, RETURNING, STATE, WAS_SET_ASIDE, Volume,
+                              how_to_return)
 from ..full_disk import SmallDisk
+from ..rights import make_unknown
 
 LARGE = DATABASE + '-large'
 SITE = {DATABASE: 'site', STATE: 'site', LARGE + '/1': 'site'}
@@ -40,6 +42,16 @@ def follow(advice: str, program: str) -> None:
 def volume(tmp_path: Path) -> Volume:
     write(tmp_path / 'a volume', {**SITE, CONF: '', 'notes.txt': 'mine'})
     return Volume(str(tmp_path / 'a volume'))
+
+
+@pytest.mark.parametrize('name, question', [
+    (DATABASE, 'has_database'), (AWAITS_RESTORE, 'awaits_restore'), (DAMAGED, 'is_damaged'),
+    (WAS_SET_ASIDE, 'was_set_aside'), (GROWING, 'is_growing')])
+def test_a_failing_volume_does_not_pass_for_an_empty_one(volume: Volume, name: str,
+                                                         question: str) -> None:
+    make_unknown(volume.path / name)
+    with pytest.raises(OSError, match=name):
+        getattr(volume, question)
 
 
 def test_only_the_files_of_the_nodes_are_set_aside(volume: Volume) -> None:

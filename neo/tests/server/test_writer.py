@@ -21,7 +21,7 @@ from ...server.writer import VERSIONS, Superseded, Writer
 from ..buckets import new_prefix
 from ..daemons import wait_for
 from ..full_disk import SmallDisk
-from ..rights import as_everybody
+from ..rights import as_everybody, make_unknown
 from .servers import make_silent
 
 
@@ -118,6 +118,12 @@ def test_a_member_without_its_cluster_is_silent_once_another_wants_the_turn(new_
     (server.directory / WANTED).unlink()
     Heartbeat(writer, record)._beat()
     assert writer.read().written > before.written
+
+
+def test_a_failing_volume_does_not_hide_that_another_member_wants_the_turn(tmp_path):
+    make_unknown(tmp_path / WANTED)
+    with pytest.raises(OSError, match=WANTED):
+        assert Claims(str(tmp_path)).is_wanted
 
 
 def test_the_cluster_learns_a_claim_that_only_a_volume_has(two_volumes):

@@ -20,6 +20,7 @@ from ...standby.follower import Follower
 from ...standby.rescued import MISSING_BLOBS, rescues
 from ..daemons import Cluster
 from ..process.test_second_site import content, put
+from ..rights import make_unknown
 
 
 @pytest.mark.long
@@ -69,3 +70,14 @@ def test_a_takeover_saves_packed_history_and_a_blob_without_chunks(tmp_path: Pat
         assert '%#018x' % damaged in (path / MISSING_BLOBS).read_text()
         with closing(ZODB.DB(lyon.client())) as promoted:
             assert content(promoted) == {'first': b'shown'}
+
+
+def test_a_rescue_on_a_failing_disk_does_not_pass_for_complete(tmp_path: Path) -> None:
+    (tmp_path / 'draft').mkdir()
+    with closing(ZODB.DB(str(tmp_path / 'draft/Data.fs'))) as db:
+        name = 'removed-%016x-%s-test' % (0, db.lastTransaction().hex())
+    path = (tmp_path / 'draft').rename(tmp_path / name)
+    assert not rescues(path)[0].problem
+    make_unknown(path / MISSING_BLOBS)
+    with pytest.raises(OSError, match=MISSING_BLOBS):
+        rescues(path)
