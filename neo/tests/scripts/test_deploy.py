@@ -31,6 +31,7 @@ from ..former import NEO_2_2, unpack
 from ..pages import text
 from ..process.three_machines import ThreeMachines
 from ..releases import PREVIOUS_RELEASE
+from ..rights import make_unknown
 
 HOSTS = ['192.0.2.%d' % number for number in (1, 2, 3)]         # nothing connects to them
 OUT = Path('neo-cluster')
@@ -130,17 +131,12 @@ def test_wrong_settings(cluster: None, capsys: pytest.CaptureFixture[str], name:
     assert {path: path.read_bytes() for path in OUT.rglob('*.*')} == before
 
 
-def make_unreadable(path: Path) -> None:
-    """Stand for a failing disk, or a missing permission, which would not stop root."""
-    path.rename('unreadable')
-    path.symlink_to('x' * 300)
-
-
 @pytest.mark.long
 def test_unreadable_settings_do_not_pass_for_none(cluster: None) -> None:
     (SETTINGS / 'aws.conf').write_text('[default]\n')
     before = renewed(HOSTS[0])
-    make_unreadable(SETTINGS)
+    SETTINGS.rename('elsewhere')
+    make_unknown(SETTINGS)
     assert neoctl.main(['init', '--renew']) == 1
     assert read_bundle('%s/%s.tar' % (OUT, HOSTS[0])).settings == before.settings
 
@@ -148,7 +144,8 @@ def test_unreadable_settings_do_not_pass_for_none(cluster: None) -> None:
 @pytest.mark.parametrize('command', [['deploy'], ['init', '--renew']], ids=' '.join)
 def test_an_unreadable_directory_does_not_pass_for_a_lost_one(
         cluster: None, capsys: pytest.CaptureFixture[str], command: list[str]) -> None:
-    make_unreadable(OUT)
+    OUT.rename('elsewhere')
+    make_unknown(OUT)
     assert neoctl.main(command) == 1
     assert 'too long' in capsys.readouterr().err
 
