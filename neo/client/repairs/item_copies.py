@@ -17,7 +17,7 @@ from ZODB._compat import PersistentPickler, Unpickler, _protocol
 from ZODB.blob import is_blob_record
 from ZODB.Connection import Connection
 from ZODB.ExportImport import Ghost, persistent_id
-from ZODB.POSException import POSKeyError
+from ZODB.POSException import ConflictError, POSKeyError, StorageError
 from ZODB.serialize import referencesf
 from ZODB.utils import p64, u64, z64
 
@@ -80,6 +80,8 @@ class ItemCopy:
             found = self._past.get(oid)
             if not hasattr(type(found), 'manage_workspace'):    # as all items of Zope have
                 return False
+            if not is_loadable(found):
+                return True             # so the walk through the live database decides
             if str(found.getId()).startswith('++'):     # no folder accepts such a name
                 return False
             return not (self._was_in(folder, oid) or self._has_copied_parent(found))
@@ -134,6 +136,8 @@ class ItemCopy:
         return u64(oid) in self._outside and self._lineage.is_same(oid)
 
     def _has_copied_parent(self, found: Any) -> bool:
+        if not is_loadable(found):
+            return False
         with suppress(POSKeyError, BrokenData):
             parent = getattr(found, '__parent__', None)
             return getattr(parent, '_p_oid', None) in self._copied
@@ -141,9 +145,12 @@ class ItemCopy:
 
     def _was_in(self, folder: Any, oid: bytes) -> bool:
         """An item of Zope cannot be in two folders, so one that was moved out is copied."""
+        if folder is None:
+            return False
         # For a name that it lacks, a BTreeFolder2 raises KeyError, and others AttributeError.
         with suppress(KeyError, BrokenData, AttributeError, TypeError):
-            return bool(folder._getOb(self._past.get(oid).getId())._p_oid == oid)
+            found = self._past.get(oid)
+            return is_loadable(found) and folder._getOb(found.getId())._p_oid == oid
         return False
 
     # -- the copy ---------------------------------------------------------------------------------
@@ -206,6 +213,20 @@ class ItemCopy:
 def _as_oid(value: bytes | str) -> bytes:
     """An oid that Python 2 has written may be loaded as text."""
     return value.encode('ascii') if isinstance(value, str) else value
+
+
+def is_loadable(found: Any) -> bool:
+    """Return False if its record is lost, its class rejects its state, or it refers to a database
+    that is not configured.  With an older ZODB, the last two can raise any error."""
+    try:
+        found._p_activate()
+    except (POSKeyError, BrokenData):
+        return False
+    except (StorageError, ConflictError):       # the storage has failed, not the object
+        raise
+    except Exception:
+        return False
+    return True
 
 
 def is_reachable(connection: Connection, oid: bytes) -> bool:

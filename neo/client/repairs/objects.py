@@ -10,7 +10,7 @@ from ZODB.POSException import ConflictError, POSError, POSKeyError
 from ZODB.utils import p64
 
 from ..exception import SnapshotExpired, TimelineChanged
-from .item_copies import ItemCopy, is_reachable
+from .item_copies import ItemCopy, is_loadable, is_reachable
 from .past import Past, open_past
 from .transactions import ATTEMPTS, RepairError, find, number_of, opened
 
@@ -169,6 +169,8 @@ def _places(old: Any, new: Any) -> dict[bytes, bytes]:
             old = getattr(old, '__parent__', None)
             new = getattr(new, '__parent__', None)
             if getattr(old, '_p_jar', None) is not past or getattr(new, '_p_jar', None) is not live:
+                break
+            if not (is_loadable(old) and is_loadable(new)):
                 break
             # If the container was moved since, the ones above it are not the same.
             if old._p_oid in places or _label(old) != _label(new):

@@ -498,3 +498,21 @@ def test_wrong_arguments_are_explained(database: Database) -> None:
         recover_item(tree, 'news', None)
     with pytest.raises(RepairError, match='a tid without quotes'):
         recover_item(tree, 'news', hex(database.now()))
+
+
+class Outdated(Page):
+    """Its class no longer accepts its stored state."""
+
+    def __setstate__(self, state: Any) -> None:
+        raise TypeError('this state is of an older version')
+
+
+def test_objects_around_the_item_need_not_be_loadable(database: Database) -> None:
+    site = database.add(Outdated(tool=Outdated()))
+    folder = site.folder = PersistentMapping(news=Page(tool=site.tool))
+    folder.__parent__ = site
+    database.commit()
+    past = database.now()
+    del folder['news']
+    database.commit()
+    assert recover_item(folder, 'news', past).tool is site.tool
