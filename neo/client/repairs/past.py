@@ -33,7 +33,7 @@ def open_past(connection: Connection, past: Past | None) -> Iterator[Any]:
         yield past
     elif isinstance(past, int):
         with closing(connection.db().open(TransactionManager(), before=p64(past))) as earlier:
-            _connect_to_quiet_databases(earlier)
+            _connect_to_other_databases(earlier)
             try:
                 yield earlier
             except SnapshotExpired:     # its advice, to retry, cannot help here
@@ -52,15 +52,17 @@ def open_past(connection: Connection, past: Past | None) -> Iterator[Any]:
             yield db.open(TransactionManager())
 
 
-def _connect_to_quiet_databases(earlier: Connection) -> None:
-    """Let references lead into the other databases that have had no commit since that time.
-    ZODB would refuse to open them there, because it takes that time for their future."""
+def _connect_to_other_databases(earlier: Connection) -> None:
+    """Let references lead into the other databases.  ZODB would refuse to open one that has had
+    no commit since that time, because it takes that time for the database's future."""
     for name, db in earlier.db().databases.items():
+        is_closed = 'storage' not in vars(db)
+        if name in earlier.connections or is_closed:
+            continue
         end = p64(u64(db.lastTransaction()) + 1)
-        if name not in earlier.connections and end < earlier.before:
-            other = db.open(earlier.transaction_manager, before=end)
-            other.connections = earlier.connections
-            earlier.connections[name] = other
+        other = db.open(earlier.transaction_manager, before=min(end, earlier.before))
+        other.connections = earlier.connections
+        earlier.connections[name] = other
 
 
 def check_same_database(live: Connection, past: Connection, oids: Iterable[bytes]) -> None:

@@ -268,6 +268,7 @@ def test_references_into_a_second_database() -> None:
 
 
 def test_the_parent_refers_to_a_database_without_later_commits(database: Database) -> None:
+    ZODB.DB(None, databases=database.db.databases, database_name='unused').close()
     ZODB.DB(None, databases=database.db.databases, database_name='users')
     author = Page()
     database.connection.get_connection('users').add(author)
