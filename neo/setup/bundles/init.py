@@ -171,7 +171,7 @@ def create(options: Options, out: Path) -> list[str]:
     return [*overview(layout, out), '', *advice(layout, out),
             'Keep %s safe%s: its CA can issue certificates for the cluster.' % (out, place),
             *['It is inside a checkout of NEO: move it out before you copy the checkout anywhere.']
-            * any(exists(parent / 'tools/install') for parent in final.parents),
+            * any(os.path.exists(parent / 'tools/install') for parent in final.parents),
             *_backup_advice(options, layout, out),
             'Next, run: ' + deploy_command(out)]
 
