@@ -146,10 +146,11 @@ def test_an_off_site_copy_keeps_the_blobs_of_an_unmounted_disk(tmp_path: Path, n
 def test_the_off_site_copy_of_linked_settings_has_their_files(tmp_path: Path) -> None:
     site = OffSite(tmp_path, 'main')
     settings = tmp_path / 'neo-cluster'
-    (settings / 'backup.key').touch()
+    (tmp_path / 'secret').write_text('key')
+    (settings / 'backup.key').symlink_to('../secret')
     settings.symlink_to(settings.rename(tmp_path / 'disk').name)
     assert site.run() == 0
-    assert (tmp_path / 'neo-copy/neo-cluster/backup.key').exists()
+    assert (tmp_path / 'neo-copy/neo-cluster/backup.key').read_text() == 'key'
 
 
 def test_an_hourly_copy_does_not_begin_during_the_previous_one(tmp_path: Path) -> None:
