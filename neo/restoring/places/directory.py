@@ -41,7 +41,7 @@ class SiteDirectory(SitePlace):
         earlier = self.earlier()
         if not earlier or _has_files(self._path):
             return None
-        return earlier[-1]
+        return _last_of(earlier)
 
     def latest_cluster(self) -> str | None:
         for location in self.latest(), *self._path.glob(MOVING % ID):
@@ -61,7 +61,7 @@ class SiteDirectory(SitePlace):
         with self.access.opened(str(self._path)) as directory:
             directory.refresh()
             is_used = any(branch.complete or branch.problem for branch in directory.branches)
-        return str(self._path) if is_used else earlier[-1]
+        return str(self._path) if is_used else _last_of(earlier)
 
     def last_tid(self) -> int:
         return _last_tid(self._path)
@@ -71,7 +71,7 @@ class SiteDirectory(SitePlace):
 
     def earlier(self) -> list[str]:
         """Return the backups of lost clusters, oldest first."""
-        paths = [path for path in self._path.glob(EARLIER % '*') if is_directory(path)]
+        paths = [path for path in self._path.glob(EARLIER % '*') if _may_be_directory(path)]
         if len(paths) > 1:
             paths.sort(key=self._age)
         return list(map(str, paths))
@@ -188,6 +188,21 @@ class SiteDirectory(SitePlace):
             replaced.append(str(final))
         LocalMedium(self.location).publish(folders=[''])
         return replaced
+
+
+def _may_be_directory(path: Path) -> bool:
+    """An earlier backup on a failing disk must not stop a restore from the current one."""
+    try:
+        return is_directory(path)
+    except OSError:
+        return True
+
+
+def _last_of(earlier: list[str]) -> str:
+    """Raise OSError if one is on a failing disk, because that one may be the latest."""
+    for location in earlier:
+        os.stat(location)
+    return earlier[-1]
 
 
 def _has_files(path: Path) -> bool:

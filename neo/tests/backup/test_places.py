@@ -44,6 +44,14 @@ def test_a_backup_on_a_failing_disk_does_not_pass_for_none(tmp_path: Path) -> No
         SiteDirectory(str(tmp_path / 'backup'), Access()).is_foreign(b'new')
 
 
+def test_an_earlier_backup_on_a_failing_disk_does_not_hide_the_current_one(tmp_path: Path) -> None:
+    back_up(tmp_path, b'current', 10)
+    make_unknown(tmp_path / 'earlier-11111111')
+    site = SiteDirectory(str(tmp_path), Access())
+    assert site.newest() is None
+    assert site.latest() == str(tmp_path)
+
+
 def test_an_older_backup_does_not_stand_in_for_one_on_a_failing_disk(tmp_path: Path) -> None:
     back_up(tmp_path / 'earlier-00000000', b'older', 10)
     make_unknown(tmp_path / 'earlier-11111111')
