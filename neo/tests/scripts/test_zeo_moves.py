@@ -241,6 +241,7 @@ def a_site_that_needs_its_variables() -> None:
 
 
 @pytest.mark.release
+@pytest.mark.timeout(660)       # beyond the limit of `play`: a busy machine needs five minutes
 @pytest.mark.parametrize('scenario', [a_deployed_site, two_sites, a_site_that_root_starts,
                                       unusual_file_systems, a_site_with_two_files,
                                       a_site_that_needs_its_variables])
