@@ -59,9 +59,10 @@ class Guarded:
                                   ' another call in the same thread')
         if sys.is_finalizing():
             self._lock = threading.Lock()       # its holder ended with the interpreter
+        lock = self._lock
         try:
             if WITH_HAS_A_GAP:
-                lock, taken = self._lock, False
+                taken = False
                 try:
                     # Acquire and mark atomically: exceptions arrive after calls, not loops.
                     for taken in iter(lock.acquire, None):
@@ -71,14 +72,14 @@ class Guarded:
                 finally:
                     if taken:
                         lock.release()
-            with self._lock:
+            with lock:
                 self._owner = me        # before any call: a signal handler can come with one
                 return self._with_lock(function, args, ended)
         except BaseException as error:
             if self._busy and self._owner == me:
                 self._cut_off(error)
-            elif isinstance(error, Exception):
-                self._check_end()       # the error may be due to a concurrent close
+            elif lock is not self._lock and isinstance(error, Exception):
+                self._check_end()       # the error may be due to the loss of the lock
             raise
 
     def _is_reentered(self) -> bool:

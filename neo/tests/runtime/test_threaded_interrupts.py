@@ -55,6 +55,29 @@ def test_what_a_method_raises(client):
         load(client, 1)
 
 
+def test_an_error_is_raised_although_another_thread_finds_the_node_lost_first(server):
+    """A read would be repeated after `Lost`, and so swallow a signal handler's timeout."""
+    number, struck, overtaken = 1, True, 0
+    while struck:
+        client = ThreadedNode(Core(server), **ERRORS)
+        found: list[BaseException] = []
+
+        def overtake(client=client, found=found):
+            if client._busy and not client._lock.locked():
+                threads, errors = in_threads(1, lambda _: client.call(int))
+                join(threads)
+                found.extend(errors)
+        with before_line(number, lambda code: code is ThreadedNode._do.__code__,
+                         overtake) as struck:
+            with pytest.raises(ZeroDivisionError):
+                client.call(lambda: 1 / 0)
+        assert client.lost and all(type(error) is Lost for error in found)
+        overtaken += len(found)
+        client.close()
+        number += 1
+    assert overtaken
+
+
 class Interrupted(Exception):
     pass
 
