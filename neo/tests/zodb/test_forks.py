@@ -1,6 +1,7 @@
 """Forks that call no function of Python, as those of servers written in C (uWSGI)."""
 import os
 import signal
+import sys
 import threading
 import time
 from binascii import b2a_base64
@@ -213,18 +214,28 @@ def test_a_transaction_of_the_parent_is_left_alone(cluster: Cluster) -> None:
     storage.close()
 
 
-def test_threads_of_a_child_that_come_at_once(cluster: Cluster) -> None:
-    database = ZODB.DB(cluster.client())
-    count(database)
+def others_sleep_in_poll() -> bool:
+    frames = sys._current_frames()
+    del frames[threading.get_ident()]
+    return all(frame.f_code.co_name == 'wait' for frame in frames.values())
 
-    def work() -> Any:
+
+def test_threads_of_a_child_that_come_at_once(cluster: Cluster) -> None:
+    """Python cannot be told of the fork then, and would hang if a thread of the parent had been
+    waiting for the GIL.  So the parent is a new process, whose only other thread is asleep."""
+    def work(database: ZODB.DB) -> set[bool]:
         def read(_number: int) -> bool:
             with database.transaction() as connection:
                 return connection.root()['n'] > 0
         with ThreadPoolExecutor(8) as pool:
             return set(pool.map(read, range(40)))
-    assert result(*in_child(work)) == '{True}'
-    database.close()
+
+    def parent() -> str:
+        database = ZODB.DB(cluster.client())
+        count(database)
+        wait_for(others_sleep_in_poll, 'the client is idle')
+        return result(*in_child(lambda: work(database)))
+    assert result(*calls.in_child(parent), limit=60) == repr('{True}')
 
 
 def test_the_cluster_hears_that_a_parent_has_closed(cluster: Cluster) -> None:
