@@ -19,6 +19,7 @@ from ZODB.blob import copied, set_not_writable
 
 from ...disk import is_root_a_guest, makedirs_as_owner, mkstemp_as_owner, open_as_owner
 from ...protocol.limits import MiB
+from ...runtime.system.forks import wait_in_background
 from ...runtime.system.locks import Once
 from ..exception import NEOStorageError
 from .temporary_directory import ProcessDirectory, remove_abandoned, standard_directory
@@ -208,7 +209,7 @@ class BlobDir:
             while self._wanted:
                 self._wanted = False
                 # What is spared now has its turn a little later.
-                while not self._shrink() and not self._closed.wait(GRACE):
+                while not self._shrink() and not wait_in_background(self._closed, GRACE):
                     pass
                 # Who wants it from now on starts another thread; who did before is seen here.
                 self._cleaner = None

@@ -19,7 +19,7 @@ from msgpack import packb, unpackb
 
 from ...disk import is_root_a_guest, makedirs_as_owner
 from ...protocol.limits import MiB
-from ...runtime.system.forks import is_master
+from ...runtime.system.forks import is_master, wait_in_background
 from ...runtime.system.locks import Once
 from ..core.client import Client
 from ..core.operation import Operation
@@ -109,6 +109,7 @@ class CacheFile:
         if self._closed.is_set():
             self._ended.set()
             return
+        self._closed = Once()           # the parent's lock would block all greenlets of a child
         self._written = 0, 0            # `_state` at the last save …
         self._when = time.monotonic()   # … and its time
         self._logged: str | None = None   # the last logged reason why saving fails
@@ -169,7 +170,7 @@ class CacheFile:
             self._written = self._state()
             loaded.set()
             pause = LOOK
-            while not closed.wait(pause) and os.getpid() == process:
+            while not wait_in_background(closed, pause) and os.getpid() == process:
                 if self._is_due():
                     pause = max(LOOK, self._save(path) / COST)
             # A greenlet continues in a child process, but the file is still the parent's.

@@ -9,19 +9,27 @@ every entry into the client checks a memory page that the kernel wipes in a chil
 
 Python itself must be notified of such a fork.  Otherwise, once the child has a second thread, it
 waits for any parent thread that was waiting for the GIL during the fork.
+
+That comes too late for a uWSGI worker with threads, so our own threads wait for no Python lock in
+the process that uWSGI forks.  Since Python 3.13, a waiting thread leaves a pointer to its stack in
+a global table.  The child gives that stack to a new thread, and crashes when it follows the
+pointer.
 """
 import _imp
 import mmap
 import os
 import sys
 import threading
+import time
 from collections.abc import Callable
+from typing import Any
 
 from ...platforms import IS_LINUX
 from .greenlets import is_shared
-from .locks import reentrant_lock
+from .locks import Once, reentrant_lock
 
 _WIPE_ON_FORK = 18              # MADV_WIPEONFORK of Linux, for which Python has no name
+LOOK_EVERY = 1.0                # seconds, for a thread that must not wait for a lock
 
 
 class Process:
@@ -59,6 +67,21 @@ def is_master() -> bool:
     """Return whether this is the uWSGI master.  A worker that it forks while another thread holds
     the GIL hangs."""
     return getattr(sys.modules.get('uwsgi'), 'masterpid', int)() == os.getpid()
+
+
+def may_fork() -> bool:
+    """Return whether uWSGI may fork workers from this process, with or without a master."""
+    uwsgi: Any = sys.modules.get('uwsgi')
+    return hasattr(uwsgi, 'worker_id') and uwsgi.worker_id() == 0
+
+
+def wait_in_background(event: Once, seconds: float) -> bool:
+    """Like `event.wait`, for a thread that may be waiting during a fork.  It may return early."""
+    if not may_fork():
+        return event.wait(seconds)
+    if not event.is_set():
+        time.sleep(min(seconds, LOOK_EVERY))
+    return event.is_set()
 
 
 def only_forks() -> bool:

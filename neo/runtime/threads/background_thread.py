@@ -18,7 +18,8 @@ from math import inf
 from typing import Any
 
 from ..system import clock
-from ..system.forks import is_master, only_forks
+from ..system.forks import is_master, may_fork, only_forks
+from ..system.greenlets import wait
 from .fork_and_exit import is_exiting
 from .polling import NAP, Reading
 
@@ -64,6 +65,8 @@ class Background(Reading):
             self._background_waker.wake()
         elif standby.locked():
             standby.release()
+            if may_fork():
+                self._background_waker.wake()
 
     def _serve(self) -> None:
         served = self._served           # a greenlet survives a fork; the child has a new lock
@@ -88,7 +91,7 @@ class Background(Reading):
                 elif self.end is None:
                     timeout = NAP if is_master() else rest
                     self.gil_delays.expect_in(timeout)
-                    called = self._standby.acquire(timeout=timeout)
+                    called = self._pause(timeout)
                     self.gil_delays.expect_in(0)
                     rest = IDLE if called else min(2 * rest, LONG)
         finally:
@@ -101,6 +104,15 @@ class Background(Reading):
                 self._do_in_background(self._release)
                 served.release()
                 self._deliver()
+
+    def _pause(self, seconds: float) -> bool:
+        """Return whether this thread was called before the time was over."""
+        if not may_fork():
+            return bool(self._standby.acquire(timeout=seconds))
+        if self._standby.locked():      # waiting for that lock would crash a child: see forks.py
+            wait([self._background_waker], seconds)
+            self._background_waker.drain()
+        return bool(self._standby.acquire(blocking=False))
 
     def _is_needed(self) -> bool:
         if self.end is not None:

@@ -1,13 +1,15 @@
 """An ordinary WSGI application, whose database is opened when the module is imported; and the
 servers that it is tried with.
 
-    python -m neo.local.child neo.tests.applications.serving MASTERS CLUSTER SERVER
+    python -m neo.local.child neo.tests.applications.serving MASTERS CLUSTER SERVER DIRECTORY
 """
 import ctypes
 import json
 import os
 import signal
 import sys
+import threading
+import time
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
@@ -16,13 +18,16 @@ PR_SET_PDEATHSIG = 1            # of <sys/prctl.h>
 ROOT = str(Path(__file__).parents[3])
 MODULE = 'neo.tests.applications.serving'
 
-UWSGI = ['uwsgi', '--http-socket', '127.0.0.1:0', '--master', '--no-orphans', '--processes', '2',
+UWSGI = ['uwsgi', '--http-socket', '127.0.0.1:0', '--processes', '2',
          '--home', sys.prefix, '--pythonpath', ROOT, '--module', MODULE]
+MASTER = ['--master', '--no-orphans']
+THREADS = ['--threads', '4']
 GUNICORN = ['gunicorn', '--bind', '127.0.0.1:0', '--workers', '2', '--pythonpath', ROOT,
             MODULE + ':application']
 SERVERS = {
-    'uwsgi': UWSGI,
-    'uwsgi with threads': [*UWSGI, '--threads', '4'],
+    'uwsgi': [*UWSGI, *MASTER],
+    'uwsgi with threads': [*UWSGI, *MASTER, *THREADS],
+    'uwsgi with threads and no master': [*UWSGI, *THREADS],
     'gunicorn that loads first': [*GUNICORN, '--preload'],
     'gunicorn with gevent': [*GUNICORN, '--worker-class', 'gevent'],
     'gunicorn with gevent that loads first': [*GUNICORN, '--worker-class', 'gevent', '--preload'],
@@ -34,12 +39,12 @@ SERVERS = {
 
 def main() -> None:
     """Become the server, which ends with who has started it."""
-    masters, cluster, server = sys.argv[1:]
+    masters, cluster, server, directory = sys.argv[1:]
     ctypes.CDLL(None).prctl(PR_SET_PDEATHSIG, signal.SIGKILL)
     folder = os.path.dirname(sys.executable)
     program, *arguments = SERVERS[server]
     os.execve(os.path.join(folder, program), [program, *arguments], {
-        **os.environ, 'NEO_MASTERS': masters, 'NEO_CLUSTER': cluster})
+        **os.environ, 'NEO_MASTERS': masters, 'NEO_CLUSTER': cluster, 'NEO_VAR': directory})
 
 
 def opened() -> tuple[Any, Callable[..., dict[str, int]]]:
@@ -51,7 +56,7 @@ def opened() -> tuple[Any, Callable[..., dict[str, int]]]:
 
     from neo.client.Storage import Storage
     database = ZODB.DB(Storage(os.environ['NEO_MASTERS'], os.environ['NEO_CLUSTER'],
-                               server_sync=True))
+                               server_sync=True, client='served', var=os.environ['NEO_VAR']))
 
     def count(more: int = 1) -> dict[str, int]:
         """Who has had how many, as the transaction sees it."""
@@ -77,6 +82,26 @@ if 'NEO_MASTERS' in os.environ:
     database, count = opened()
 
 
+def hand_over_locks() -> None:
+    """Wait for so many locks that each of Python's queues of waiting threads is used."""
+    locks = [threading.Lock() for _ in range(1500)]
+    for lock in locks:
+        lock.acquire()
+
+    def release() -> None:
+        for lock in locks:
+            time.sleep(0.0003)
+            json.loads('[' * 200 + ']' * 200)   # overwrites what was left on this stack
+            lock.release()
+    thread = threading.Thread(target=release)
+    thread.start()
+    for lock in locks:
+        lock.acquire()
+    thread.join()
+
+
 def application(environ: dict[str, Any], start_response: Callable[..., Any]) -> list[bytes]:
+    if environ['PATH_INFO'] == '/locks':
+        hand_over_locks()
     start_response('200 OK', [('Content-Type', 'application/json')])
     return [json.dumps([os.getpid(), count()]).encode()]

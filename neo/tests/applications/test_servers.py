@@ -7,6 +7,7 @@ import signal
 import urllib.request
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from http.client import HTTPException
 from typing import Any
 
@@ -27,17 +28,18 @@ def cluster() -> Iterator[Cluster]:
 
 class Server:
     def __init__(self, cluster: Cluster, kind: str) -> None:
-        self._process = cluster.process(re.sub(r'\W', '-', kind), 'neo.tests.applications.serving',
-                                        cluster.masters, cluster.name, kind)
+        name = '%s-%d' % (re.sub(r'\W', '-', kind), len(cluster.others))    # for a log of its own
+        self._process = cluster.process(name, 'neo.tests.applications.serving',
+                                        cluster.masters, cluster.name, kind, str(cluster.directory))
         self._address = wait_for(self._find, 'it listens')
 
     def _find(self) -> str | None:
         found = re.findall(r'(?:http://|address )(127\.0\.0\.1:\d+)', self._process.log())
         return found[-1] if found else None
 
-    def get(self, _number: int = 0) -> Any:
+    def get(self, _number: int = 0, path: str = '') -> Any:
         """The process that has answered, and the hits of each that it sees."""
-        with urllib.request.urlopen('http://%s/' % self._address, timeout=30) as answer:
+        with urllib.request.urlopen('http://%s/%s' % (self._address, path), timeout=30) as answer:
             return json.load(answer)
 
     def is_up(self) -> Any:
@@ -57,6 +59,10 @@ class Server:
         return os.listdir('/proc/%d/task' % self._process.pid)
 
     def close(self) -> None:
+        if 'spawned uWSGI master' not in self._process.log():   # no worker would notice its end
+            for worker in re.findall(r'uWSGI worker 2 \(pid: (\d+)', self._process.log()):
+                with suppress(ProcessLookupError):
+                    os.kill(int(worker), signal.SIGKILL)
         self._process.signal(signal.SIGKILL)
         self._process.wait()
 
@@ -76,9 +82,32 @@ def test_served_by(cluster: Cluster, kind: str) -> None:
         if kind == 'eventlet':
             return
         wait_for(lambda: server.processes() == 2, 'both serve')
+        if kind.endswith('no master'):  # nothing replaces a worker
+            return
         if kind.startswith('uwsgi'):    # a worker that is forked beside a busy thread may hang
             wait_for(lambda: len(server.threads()) == 1, 'the client of the master has ended')
         os.kill(process, signal.SIGKILL)        # another one takes its place, and serves as well
         wait_for(lambda: server.processes() == 2, 'both serve again')
+    finally:
+        server.close()
+
+
+@pytest.mark.release
+@pytest.mark.parametrize('kind', ['uwsgi with threads', 'uwsgi with threads and no master'])
+def test_a_worker_inherits_no_thread_that_waits_for_a_lock(cluster: Cluster, kind: str) -> None:
+    """Since Python 3.13, that would crash a worker sooner or later, when its threads use locks."""
+    need_package('gunicorn')
+    server = Server(cluster, kind)
+    workers: set[int] = set()
+
+    def each_has_used_locks() -> bool:
+        with ThreadPoolExecutor(AT_ONCE) as pool:
+            answers = pool.map(lambda _number: server.get(path='locks'), range(AT_ONCE))
+            workers.update(worker for worker, _ in answers)
+        return len(workers) >= 2
+    try:
+        wait_for(server.is_up, 'it serves')
+        wait_for(each_has_used_locks, 'both serve')
+        assert len(workers) == 2
     finally:
         server.close()
