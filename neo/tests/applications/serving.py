@@ -82,6 +82,11 @@ if 'NEO_MASTERS' in os.environ:
     database, count = opened()
 
 
+def overwrite_the_stack() -> None:
+    """Destroy what a thread of the parent process has left on this thread's stack."""
+    json.loads('[' * 200 + ']' * 200)
+
+
 def hand_over_locks() -> None:
     """Wait for so many locks that each of Python's queues of waiting threads is used."""
     locks = [threading.Lock() for _ in range(1500)]
@@ -91,11 +96,12 @@ def hand_over_locks() -> None:
     def release() -> None:
         for lock in locks:
             time.sleep(0.0003)
-            json.loads('[' * 200 + ']' * 200)   # overwrites what was left on this stack
+            overwrite_the_stack()
             lock.release()
     thread = threading.Thread(target=release)
     thread.start()
     for lock in locks:
+        overwrite_the_stack()
         lock.acquire()
     thread.join()
 

@@ -220,6 +220,7 @@ def others_sleep_in_poll() -> bool:
     return all(frame.f_code.co_name == 'wait' for frame in frames.values())
 
 
+@pytest.mark.filterwarnings('ignore:.*fork:DeprecationWarning')
 def test_threads_of_a_child_that_come_at_once(cluster: Cluster) -> None:
     """Python cannot be told of the fork then, and would hang if a thread of the parent had been
     waiting for the GIL.  So the parent is a new process, whose only other thread is asleep."""
