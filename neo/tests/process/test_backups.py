@@ -153,6 +153,13 @@ def test_the_off_site_copy_of_linked_settings_has_their_files(tmp_path: Path) ->
     assert (tmp_path / 'neo-copy/neo-cluster/backup.key').read_text() == 'key'
 
 
+def test_a_dangling_link_among_the_settings_does_not_stop_the_copy(tmp_path: Path) -> None:
+    site = OffSite(tmp_path, 'main')
+    (tmp_path / 'neo-cluster' / '.#cluster.conf').symlink_to('the lock of an editor')
+    assert site.run() != 0
+    assert site.copied() == ['first.neobackup', 'second.neobackup']
+
+
 def test_an_hourly_copy_does_not_begin_during_the_previous_one(tmp_path: Path) -> None:
     site = OffSite(tmp_path, 'STACK')
     with site.script.open() as held:
