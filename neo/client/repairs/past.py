@@ -32,8 +32,8 @@ def open_past(connection: Connection, past: Past | None) -> Iterator[Any]:
     if past is None or isinstance(past, Connection):
         yield past
     elif isinstance(past, int):
-        with closing(connection.db().open(TransactionManager(), before=p64(past))) as earlier:
-            _connect_to_other_databases(earlier)
+        earlier = connection.db().open(TransactionManager(), before=p64(past))
+        with closing(earlier), _connect_to_other_databases(earlier):
             try:
                 yield earlier
             except SnapshotExpired:     # its advice, to retry, cannot help here
@@ -52,17 +52,30 @@ def open_past(connection: Connection, past: Past | None) -> Iterator[Any]:
             yield db.open(TransactionManager())
 
 
-def _connect_to_other_databases(earlier: Connection) -> None:
+@contextmanager
+def _connect_to_other_databases(earlier: Connection) -> Iterator[None]:
     """Let references lead into the other databases.  ZODB would refuse to open one that has had
     no commit since that time, because it takes that time for the database's future."""
-    for name, db in earlier.db().databases.items():
-        is_closed = 'storage' not in vars(db)
-        if name in earlier.connections or is_closed:
-            continue
-        end = p64(u64(db.lastTransaction()) + 1)
-        other = db.open(earlier.transaction_manager, before=min(end, earlier.before))
-        other.connections = earlier.connections
-        earlier.connections[name] = other
+    others = {}
+    try:
+        for name, db in earlier.db().databases.items():
+            is_closed = 'storage' not in vars(db)
+            if name in earlier.connections or is_closed:
+                continue
+            end = p64(u64(db.lastTransaction()) + 1)
+            others[name] = db.open(earlier.transaction_manager, before=min(end, earlier.before))
+            others[name].connections = earlier.connections
+            earlier.connections[name] = others[name]
+        yield
+    finally:
+        # ZODB pools these connections, and closing a database would break all that stay linked.
+        for name, other in others.items():
+            del earlier.connections[name]
+            other.connections = {name: other}
+            other.cacheMinimize()
+            other.close()
+        if others:
+            earlier.cacheMinimize()     # its objects may refer to those of the others
 
 
 def check_same_database(live: Connection, past: Connection, oids: Iterable[bytes]) -> None:

@@ -281,6 +281,17 @@ def test_the_parent_refers_to_a_database_without_later_commits(database: Databas
         assert recover_item(folder, 'news', past).author is author, name
 
 
+def test_a_second_database_is_closed_between_two_recoveries(database: Database) -> None:
+    other = ZODB.DB(None, databases=database.db.databases, database_name='users')
+    folder = database.add(PersistentMapping(news=Page(title='news'), events=Page(title='events')))
+    past = database.now()
+    folder.clear()
+    database.commit()
+    assert recover_item(folder, 'news', past).title == 'news'
+    other.close()
+    assert recover_item(folder, 'events', past).title == 'events'
+
+
 def test_a_parent_that_was_moved_into_a_second_database(database: Database,
                                                         caplog: pytest.LogCaptureFixture) -> None:
     ZODB.DB(None, databases=database.db.databases, database_name='archive')
