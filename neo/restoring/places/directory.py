@@ -199,7 +199,8 @@ def _may_be_directory(path: Path) -> bool:
 
 
 def _last_of(earlier: list[str]) -> str:
-    """Raise OSError if one is on a failing disk, because that one may be the latest."""
+    """Return the last of these backups.  Raise OSError if any of them is on a failing disk, because
+    that backup may be the latest."""
     for location in earlier:
         os.stat(location)
     return earlier[-1]
