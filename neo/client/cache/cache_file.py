@@ -109,7 +109,8 @@ class CacheFile:
         if self._closed.is_set():
             self._ended.set()
             return
-        self._closed = Once()           # the parent's lock would block all greenlets of a child
+        # If the child has applied gevent's patches, the parent's event would block all greenlets.
+        self._closed = Once()
         self._written = 0, 0            # `_state` at the last save …
         self._when = time.monotonic()   # … and its time
         self._logged: str | None = None   # the last logged reason why saving fails
@@ -303,7 +304,7 @@ class CacheFile:
                 if size >= most or len(block) >= many:
                     yield block
                     block, size = [], 0
-                    self._closed.wait(PAUSE)
+                    wait_in_background(self._closed, PAUSE)
         if block:
             yield block
         yield ()

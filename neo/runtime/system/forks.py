@@ -10,10 +10,10 @@ every entry into the client checks a memory page that the kernel wipes in a chil
 Python itself must be notified of such a fork.  Otherwise, once the child has a second thread, it
 waits for any parent thread that was waiting for the GIL during the fork.
 
-That comes too late for a uWSGI worker with threads, so our own threads wait for no Python lock in
-the process that uWSGI forks.  Since Python 3.13, a waiting thread leaves a pointer to its stack in
-a global table.  The child gives that stack to a new thread, and crashes when it follows the
-pointer.
+A uWSGI worker starts its threads before it enters the client, and then Python cannot be notified.
+Since Python 3.13, a thread that waits for a lock leaves a pointer to its stack in a global table.
+The worker gives that stack to a new thread, and crashes when it follows the pointer.  So in the
+process from which uWSGI forks, the client's idle threads sleep or poll instead.
 """
 import _imp
 import mmap
@@ -29,6 +29,7 @@ from .greenlets import is_shared
 from .locks import Once, reentrant_lock
 
 _WIPE_ON_FORK = 18              # MADV_WIPEONFORK of Linux, for which Python has no name
+WAITERS_ARE_LISTED = sys.version_info >= (3, 13)    # in the table that is described above
 LOOK_EVERY = 1.0                # seconds, for a thread that must not wait for a lock
 
 
@@ -69,18 +70,23 @@ def is_master() -> bool:
     return getattr(sys.modules.get('uwsgi'), 'masterpid', int)() == os.getpid()
 
 
-def may_fork() -> bool:
-    """Return whether uWSGI may fork workers from this process, with or without a master."""
+def must_not_block() -> bool:
+    """Return whether a thread that waits for a lock could crash a worker that uWSGI forks now."""
     uwsgi: Any = sys.modules.get('uwsgi')
-    return hasattr(uwsgi, 'worker_id') and uwsgi.worker_id() == 0
+    if not (WAITERS_ARE_LISTED and hasattr(uwsgi, 'worker_id')):
+        return False
+    if uwsgi.masterpid():
+        return is_master()
+    return bool(uwsgi.worker_id() == 0)     # this process forks the others, and becomes worker 1
 
 
 def wait_in_background(event: Once, seconds: float) -> bool:
-    """Like `event.wait`, for a thread that may be waiting during a fork.  It may return early."""
-    if not may_fork():
-        return event.wait(seconds)
-    if not event.is_set():
-        time.sleep(min(seconds, LOOK_EVERY))
+    """Like `event.wait`, for a thread that may be waiting during a fork."""
+    end = time.monotonic() + seconds
+    while not event.is_set() and (left := end - time.monotonic()) > 0:
+        if not must_not_block():
+            return event.wait(left)
+        time.sleep(min(left, LOOK_EVERY))
     return event.is_set()
 
 

@@ -4,18 +4,21 @@ import json
 import os
 import re
 import signal
+import subprocess
+import sys
 import urllib.request
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from http.client import HTTPException
+from pathlib import Path
 from typing import Any
 
 import pytest
 
 from ..daemons import Cluster, wait_for
 from ..needs import need_package
-from .serving import SERVERS
+from .serving import MASTER, ROOT, SERVERS
 
 AT_ONCE = 6
 
@@ -111,3 +114,42 @@ def test_a_worker_inherits_no_thread_that_waits_for_a_lock(cluster: Cluster, kin
         assert len(workers) == 2
     finally:
         server.close()
+
+
+REPORTS = """
+import os, time, uwsgi
+from neo.runtime.system.forks import LOOK_EVERY, must_not_block, wait_in_background
+from neo.runtime.system.locks import Once
+
+def report(name):
+    os.write(1, b'<%s %r>' % (name, must_not_block()))
+
+began = time.monotonic()
+wait_in_background(Once(), 1.2 * LOOK_EVERY)
+assert time.monotonic() - began >= 1.2 * LOOK_EVERY
+report(b'loader')
+uwsgi.post_fork_hook = lambda: report(b'child')
+application = print
+"""
+
+
+@pytest.mark.release
+@pytest.mark.parametrize('options, children', [([], 2), ([*MASTER, '--mule'], 3)])
+def test_only_the_process_that_forks_avoids_locks(tmp_path: Path, options: list[str],
+                                                  children: int) -> None:
+    """Its threads still wait for the whole time, so that no work is under way at the fork."""
+    need_package('gunicorn')
+    script, log = tmp_path / 'reports.py', tmp_path / 'log'
+    script.write_text(REPORTS)
+    with log.open('a') as output:
+        server = subprocess.Popen(
+            [Path(sys.executable).with_name('uwsgi'), '--socket', '127.0.0.1:0', '--processes', '2',
+             '--home', sys.prefix, '--pythonpath', ROOT, '--wsgi-file', script, *options],
+            stdout=output, stderr=output, start_new_session=True)
+    try:
+        wait_for(lambda: log.read_text().count('<child ') == children, 'all have reported')
+    finally:
+        os.killpg(server.pid, signal.SIGKILL)
+        server.wait()
+    assert '<loader %r>' % (sys.version_info >= (3, 13)) in log.read_text()
+    assert log.read_text().count('<child False>') == children
