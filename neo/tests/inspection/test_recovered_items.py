@@ -18,6 +18,7 @@ from ZODB.utils import u64
 
 from neo.client.exception import SnapshotExpired, TimelineChanged
 from neo.client.repairs import RepairError, recover_item
+from neo.client.repairs.past import open_past
 
 from .site import Folder, Page
 from .test_rebuilds import Database
@@ -290,6 +291,27 @@ def test_a_second_database_is_closed_between_two_recoveries(database: Database) 
     assert recover_item(folder, 'news', past).title == 'news'
     other.close()
     assert recover_item(folder, 'events', past).title == 'events'
+
+
+def test_a_pooled_past_refers_to_no_connection_of_an_earlier_repair(database: Database) -> None:
+    ZODB.DB(None, databases=database.db.databases, database_name='users')
+    database.connection.get_connection('users').add(author := Page())
+    folder = database.add(PersistentMapping(author=author))
+    author.home = folder
+    database.commit()
+
+    def follow_references(past: int) -> None:
+        with open_past(database.connection, past) as earlier:
+            users, old = earlier.get_connection('users'), earlier.get(folder._p_oid)
+            assert old['author']._p_jar is users and old['author'].home is old
+        assert not users.opened and users.connections == {'users': users}
+    for number in range(2):             # two pasts, which share their connection to the users
+        folder['number'] = number
+        database.commit()
+        follow_references(past := database.now())
+    author.title = 'changed'            # the same past, with another connection to the users
+    database.commit()
+    follow_references(past)
 
 
 def test_a_parent_that_was_moved_into_a_second_database(database: Database,
