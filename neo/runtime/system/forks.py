@@ -70,14 +70,19 @@ def is_master() -> bool:
     return getattr(sys.modules.get('uwsgi'), 'masterpid', int)() == os.getpid()
 
 
-def must_not_block() -> bool:
-    """Return whether a thread that waits for a lock could crash a worker that uWSGI forks now."""
+def forks_workers() -> bool:
+    """Return whether this is the process from which uWSGI forks its workers, master or not."""
     uwsgi: Any = sys.modules.get('uwsgi')
-    if not (WAITERS_ARE_LISTED and hasattr(uwsgi, 'worker_id')):
+    if not hasattr(uwsgi, 'worker_id'):
         return False
     if uwsgi.masterpid():
         return is_master()
     return bool(uwsgi.worker_id() == 0)     # this process forks the others, and becomes worker 1
+
+
+def must_not_block() -> bool:
+    """Return whether a thread that waits for a lock could crash a worker that uWSGI forks now."""
+    return WAITERS_ARE_LISTED and forks_workers()
 
 
 def wait_in_background(event: Once, seconds: float) -> bool:

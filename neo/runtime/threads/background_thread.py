@@ -18,7 +18,7 @@ from math import inf
 from typing import Any
 
 from ..system import clock
-from ..system.forks import is_master, must_not_block, only_forks
+from ..system.forks import forks_workers, must_not_block, only_forks
 from ..system.greenlets import wait
 from .fork_and_exit import is_exiting
 from .polling import NAP, Reading
@@ -89,7 +89,7 @@ class Background(Reading):
                     self._serve_once()
                     rest = IDLE
                 elif self.end is None:
-                    timeout = NAP if is_master() else rest
+                    timeout = NAP if forks_workers() else rest
                     self.gil_delays.expect_in(timeout)
                     called = self._pause(timeout)
                     self.gil_delays.expect_in(0)

@@ -153,3 +153,47 @@ def test_only_the_process_that_forks_avoids_locks(tmp_path: Path, options: list[
         server.wait()
     assert '<loader %r>' % (sys.version_info >= (3, 13)) in log.read_text()
     assert log.read_text().count('<child False>') == children
+
+
+READS = """
+import os, time, ZODB
+from neo.client.Storage import Storage
+
+database = ZODB.DB(Storage(%r, %r, server_sync=True))
+
+def application(environ, start_response):
+    with database.transaction() as connection:
+        len(connection.root())
+    time.sleep(0.15)                    # the next request goes to another worker
+    start_response('200 OK', [])
+    return [b'%%d' %% os.getpid()]
+"""
+
+
+@pytest.mark.release
+def test_all_workers_of_uwsgi_without_a_master_serve(cluster: Cluster, tmp_path: Path) -> None:
+    """A worker hangs if the client's thread wakes up, and waits for the GIL, while it is forked."""
+    need_package('gunicorn')
+    script, log = tmp_path / 'reads.py', tmp_path / 'log'
+    script.write_text(READS % (cluster.masters, cluster.name))
+    workers: set[bytes] = set()
+
+    def get(_number: int) -> Any:
+        with urllib.request.urlopen('http://%s/' % address, timeout=30) as answer:
+            return answer.read()
+
+    def all_have_served() -> bool:
+        with ThreadPoolExecutor(32) as pool:
+            workers.update(pool.map(get, range(32)))
+        return len(workers) == 8
+    with log.open('a') as output:
+        server = subprocess.Popen(
+            [Path(sys.executable).with_name('uwsgi'), '--http-socket', '127.0.0.1:0',
+             '--processes', '8', '--threads', '2', '--home', sys.prefix, '--pythonpath', ROOT,
+             '--wsgi-file', script], stdout=output, stderr=output, start_new_session=True)
+    try:
+        address, = wait_for(lambda: re.findall(r'address (\S+) ', log.read_text()), 'it listens')
+        wait_for(all_have_served, 'all serve')
+    finally:
+        os.killpg(server.pid, signal.SIGKILL)
+        server.wait()
