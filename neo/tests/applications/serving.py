@@ -95,7 +95,7 @@ def hand_over_locks() -> None:
 
     def release() -> None:
         for lock in locks:
-            time.sleep(0.0003)
+            time.sleep(0.0003)          # only a thread that really waits enters a queue
             overwrite_the_stack()
             lock.release()
     thread = threading.Thread(target=release)

@@ -164,7 +164,7 @@ database = ZODB.DB(Storage(%r, %r, server_sync=True))
 def application(environ, start_response):
     with database.transaction() as connection:
         len(connection.root())
-    time.sleep(0.15)                    # the next request goes to another worker
+    time.sleep(0.15)                    # a slow request, so that others go to other workers
     start_response('200 OK', [])
     return [b'%%d' %% os.getpid()]
 """
