@@ -3,4 +3,4 @@
 An unrelated package on PyPI is also named `neo`.  Installing it overwrites our `__init__.py`, and
 uninstalling it deletes that file.  Some of its releases also have a `version.py`.
 """
-__version__ = '2.9'
+__version__ = '3.0.dev0'

@@ -7,4 +7,4 @@ images:
     # Your image, for all nodes and jobs:
     newName: registry.example.com/neo
     # Give each build a new tag, or Kubernetes keeps the old one.
-    newTag: "2.9"
+    newTag: "3.0"

@@ -8,9 +8,10 @@ HELLO = b'NEO\x8b'  # sent by a peer with a secret: neo/runtime/security/secret.
 READ = b'NEO\x8c'   # sent first, before any handshake, on a read connection over TCP
 # The protocol version of each release.  Packets and fields say `since` which one they exist.
 NEO_2_2, NEO_2_3, NEO_2_4, NEO_2_5, NEO_2_6, NEO_2_7, NEO_2_8, NEO_2_9 = 3, 4, 5, 6, 7, 8, 9, 10
+NEO_3_0 = 11
 RELEASE_NAMES = {NEO_2_2: '2.2', NEO_2_3: '2.3', NEO_2_4: '2.4', NEO_2_5: '2.5', NEO_2_6: '2.6',
-                 NEO_2_7: '2.7', NEO_2_8: '2.8', NEO_2_9: '2.9'}
-VERSIONS = OLDEST, PRESENT = NEO_2_2, NEO_2_9   # the lowest and the highest that this code speaks
+                 NEO_2_7: '2.7', NEO_2_8: '2.8', NEO_2_9: '2.9', NEO_3_0: '3.0'}
+VERSIONS = OLDEST, PRESENT = NEO_2_2, NEO_3_0   # the lowest and the highest that this code speaks
 OLDER = range(OLDEST, PRESENT)
 FINALIZED = NEO_2_3             # the highest cluster version: later releases have added no format
 DROPPED = {1: '2.0', 2: '2.1'}                  # releases, by protocol version
@@ -51,7 +52,7 @@ def agree(data: bytes, versions: tuple[int, int] = VERSIONS) -> int:
     version = min(highest, versions[1])
     if version < max(lowest, versions[0]):
         if highest in DROPPED:
-            raise ObsoletePeer('NEO %s cannot work with NEO 2.9: upgrade through NEO 2.2, or stop'
+            raise ObsoletePeer('NEO %s cannot work with NEO 3.0: upgrade through NEO 2.2, or stop'
                                ' the cluster and its applications and upgrade them all at once'
                                % DROPPED[highest])
         raise VersionMismatch('the peer speaks protocol versions %d to %d, this node %d to %d'

@@ -9,6 +9,7 @@ COMMITS = {
     '2.6': 'de42cd91',
     '2.7': '2f4263f5',
     '2.8': 'feb07e92',
+    '2.9': '6711f2fa',
 }
 PREVIOUS_RELEASE = list(COMMITS)[-1]
 PREVIOUS_COMMIT = COMMITS[PREVIOUS_RELEASE]

@@ -13,7 +13,7 @@ from ..daemons import Cluster, wait_for
 from ..former import NEO_2_0, NEO_2_1, Releases
 from .copies import wait_complete
 
-WAY = ('NEO 2.%d cannot work with NEO 2.9: upgrade through NEO 2.2, or stop the cluster and its'
+WAY = ('NEO 2.%d cannot work with NEO 3.0: upgrade through NEO 2.2, or stop the cluster and its'
        ' applications and upgrade them all at once')
 both_releases = pytest.mark.parametrize('version, way', [(NEO_2_0, WAY % 0), (NEO_2_1, WAY % 1)],
                                         ids=['2.0', '2.1'])

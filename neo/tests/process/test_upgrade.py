@@ -191,8 +191,8 @@ def check_version(cluster: Cluster, is_finalized: bool) -> Any:
 
 @pytest.mark.parametrize('upgraded, text', [
     (['master', 'storage1', 'admin'], '.'.join(__version__.split('.')[:2])),
-    (['master'], '2.8 on A1, S1; the other nodes are newer'),
-    (['storage1', 'admin'], '2.8 on the primary; other nodes may be newer'),
+    (['master'], '2.9 on A1, S1; the other nodes are newer'),
+    (['storage1', 'admin'], '2.9 on the primary; other nodes may be newer'),
 ], ids=['upgraded', 'older admin', 'older primary'])
 @pytest.mark.long
 def test_the_summary_shows_the_oldest_release(upgraded: list[str], text: str) -> None:

@@ -1,7 +1,7 @@
 """Kubernetes with three nodes, and the workstation of its operator.
 
     with open_kubernetes(lab) as kubernetes:
-        kubernetes.push_image('2.9')
+        kubernetes.push_image('3.0')
         kubernetes.type('kubectl get nodes')
         kubernetes.nodes['node2'].cut_power()
 """
