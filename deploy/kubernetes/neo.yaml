@@ -109,8 +109,7 @@ spec:
             - {name: NEO_ADVERTISE, value: "${hostname}.neo"}
             - {name: NEO_HTTP, value: "0.0.0.0:9001"}
             - {name: NEO_STATE, value: /var/lib/neo/master.state}
-            # These two apply only when the cluster is created.
-            - {name: NEO_REPLICAS, value: "1"}
+            # This applies only when the cluster is created.
             - {name: NEO_AUTOSTART, value: "3"}
           ports:
             - {name: master, containerPort: 10000}

@@ -81,6 +81,7 @@ class Admin(Node):
         self.primary = None             # Peer
         self.nodes = {}                 # node id -> NodeInfo
         self.table = None               # Table, as the protocol has it
+        self.floor = None               # of that table
         self.partitions = 0
         self.interrupted.add(health.SERVES)
         self.activity.primary_lost()
@@ -276,6 +277,7 @@ class Admin(Node):
             size=None if ids is None else ids.size,
             refusal=self._refusal(ids),
             clock_gaps=() if ids is None else ids.clock_gaps,
+            floor=self.floor,
             awaits_start=self.awaits_start and self.primary is not None and not self.primary.silent)
 
     def _refusal(self, ids: DescribeIds.Answer | None) -> Refusal | None:

@@ -7,6 +7,7 @@ from typing import Any
 from ..cluster.formatting import rows_text
 from ..cluster.monitoring import health
 from ..cluster.nodes.node import Peer, Refused, handles, refused
+from ..cluster.table.floor import waiting_text
 from ..cluster.table.partition_table import PartitionTable
 from ..protocol.packets import DescribeCluster, DescribeServer, OrderServer
 from ..protocol.types import ErrorCode, NodeKind, NodeState, Reach, ServerOrder, ServerState
@@ -62,6 +63,8 @@ def why_not_up_to_date(description: DescribeCluster.Answer, host: str) -> str | 
     table = PartitionTable.unpack(description.table)
     if not any(node.state == NodeState.RUNNING and node.id in table.masters for node in masters):
         return 'the master of this server has not joined the cluster'
+    if waiting := waiting_text(table, description.floor):
+        return waiting
     for node in own:
         if node.kind == NodeKind.STORAGE and node.state == NodeState.RUNNING:
             if node.reach != Reach.OK:

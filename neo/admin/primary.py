@@ -73,7 +73,7 @@ def nodes_changed(admin, peer, packet, request_id):
 
 @handles(TableChanged, sender=MASTER)
 def table_changed(admin, peer, packet, request_id):
-    admin.table = packet.table
+    admin.table, admin.floor = packet.table, packet.floor
     admin.partitions = len(packet.table[3])
 
 

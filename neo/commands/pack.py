@@ -21,7 +21,7 @@ from ..protocol.types import HoldKind
 from ..runtime.ask import Unsupported
 from .base.arguments import argument, boolean, number_of_days
 from .base.command import ClusterCommand, Output, Print, Result, Risk
-from .base.losses import bypassed_copy, table_of
+from .base.losses import table_of
 from .base.periods import Period, policy_argument
 
 if TYPE_CHECKING:
@@ -78,10 +78,7 @@ class Pack(ClusterCommand):
 
         kept = packer.loss(self.pack_time, 'use --days %s', clock_lead)
         unsaved = self._unsaved_history(description)
-        endangered = bypassed_copy(description)
-        self.loss = '; '.join(filter(None, [kept, unsaved, endangered]))
-        if endangered and self.yes and not self.dry_run:
-            print('neoctl: ' + endangered, file=sys.stderr)     # a script cannot have expected this
+        self.loss = '; '.join(filter(None, [kept, unsaved]))
 
     def _unsaved_history(self, description: DescribeCluster.Answer) -> str:
         """Describe what the pack removes before a backup has it, or return ''."""

@@ -18,7 +18,7 @@ from . import masters
 from .base.arguments import NODE, argument, flag, id_or_name
 from .base.command import ClusterCommand, Misused, Output, Result, Risk
 from .base.connection import Connection
-from .base.losses import needed_bypassed, table_of
+from .base.losses import table_of
 from .base.waiting import Abandoned, Awaited, wait
 from .summary import filling_text
 
@@ -185,11 +185,8 @@ class Drop(ClusterCommand):
         running = [node.id for node in description.nodes if node.state == NodeState.RUNNING]
         if self.node in running and not self.now:
             return ''
-        text = 'the copies of %s on %s would be given up without being replicated' % (
+        return 'the copies of %s on %s would be given up without being replicated' % (
             count(len(partitions), 'partition'), self.node)
-        if self.node in needed_bypassed(description):
-            text += '. It was bypassed, but could still replace a copy that is lost'
-        return text
 
     def preview(self) -> Output:
         if self.master is not None:

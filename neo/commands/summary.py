@@ -206,6 +206,8 @@ def _activities(found: Data) -> Rows:
 
 
 def _troubles(found: Data, description: DescribeCluster.Answer) -> Rows:
+    if found['floor']:
+        yield 'trouble', found['floor']['text']
     if health.is_restoring(description):
         yield 'trouble', health.RESTORING
     for text in found['jobs'].values():

@@ -22,7 +22,7 @@ from .base.arguments import argument
 from .base.command import ClusterCommand, Misused, Output, Result, Risk
 from .base.connection import Connection, master_addresses
 from .base.consent import confirm
-from .base.losses import COUNTED, bypassed_copy, kept_history, knows_last_tid, unsaved_commits
+from .base.losses import COUNTED, kept_history, knows_last_tid, unsaved_commits
 
 AGAIN = .5                      # seconds between two attempts during an automatic pack
 
@@ -47,9 +47,6 @@ class Truncate(ClusterCommand):
         except ArgumentTypeError as error:
             raise Misused('truncate: %s' % error) from None
         self._check_clock()
-        if self.yes or self.dry_run:    # otherwise the guard shows it
-            if endangered := bypassed_copy(self.cluster.describe()):
-                print('neoctl: ' + endangered, file=sys.stderr)
 
     def _check_clock(self) -> None:
         if not is_id(self.words[0]):
@@ -175,8 +172,6 @@ def loss_of(cluster: Connection, description: DescribeCluster.Answer, tid: int) 
     text = 'all %s will be permanently removed.' % removed
     if description.last_tid:
         text += ' The last transaction is %s.' % tid_text(description.last_tid)
-    if bypassed := bypassed_copy(description):
-        text += ' Also, %s.' % bypassed
     if unsaved := unsaved_commits(description, tid):
         text += '\nWarning: %s.' % unsaved
     if not is_terminal():               # a script may be unable to reach the storages

@@ -107,7 +107,8 @@ OPTIONS = [
            ' such as the name of a proxy', '"NAME …"', default='none'),
     Option('replicas', 'r', integer(0, limits.MAX_REPLICAS),
            'number of extra copies of each partition in a new cluster; change it later with'
-           ' `neoctl set replicas`', 'N', [MASTER], default=0),
+           ' `neoctl set replicas`', 'N', [MASTER],
+           default='a copy on each machine, up to three copies'),
     Option('partitions', 'p', integer(1, limits.MAX_PARTITIONS),
            'number of partitions in a new cluster; it cannot be changed later', 'N',
            [MASTER], default=100),

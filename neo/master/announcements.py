@@ -10,7 +10,8 @@ from ..cluster.monitoring.problems import (COPIES_DIFFER, FOUND_CORRUPT, REFUSED
 from ..cluster.nodes.node import Node, Peer
 from ..protocol.limits import STALE_NAME
 from ..protocol.packets import NodesChanged
-from ..protocol.types import NodeInfo, NodeKind, NodeState, Problem, Protection, Reach, Severity
+from ..protocol.types import (Floor, NodeInfo, NodeKind, NodeState, Problem, Protection, Reach,
+                              Severity)
 from .members import KINDS, Members
 from .roster import Roster
 from .status import SERVING, Status
@@ -23,7 +24,9 @@ RIVAL_GONE = 'rival gone'       # timer
 class Announcements:
 
     def __init__(self, node: Node, status: Status, members: Members, tables: Tables,
-                 storages: Storages, roster: Roster, on_places: Callable[[], None]) -> None:
+                 storages: Storages, roster: Roster, on_places: Callable[[], None],
+                 floor: Callable[[], Floor | None]) -> None:
+        self._floor = floor
         self._node, self._status, self._members = node, status, members
         self._tables, self._storages = tables, storages
         self._roster, self._on_places = roster, on_places
@@ -257,7 +260,7 @@ class Announcements:
 
     def table_changed(self) -> None:
         """Another table is in force; storages know it."""
-        packet = self._tables.changed()
+        packet = self._tables.changed(self._floor())
         for peer in (*self._members.admins.values(), *self._members.clients.values()):
             self._node.send(peer, packet)
 
@@ -278,7 +281,7 @@ class Announcements:
             ids = [*members.admins, *self._absent, *members.clients, *self._master_ids(), *ids]
         node.send(peer, NodesChanged(tuple([info(id) for id in ids]), tuple(removed)))
         if self._is_served():
-            node.send(peer, self._tables.changed())
+            node.send(peer, self._tables.changed(self._floor()))
         if peer.kind != NodeKind.CLIENT:
             node.send(peer, self._status.packet())
 

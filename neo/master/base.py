@@ -12,6 +12,7 @@ from .activity import Activity, AllVitals, ConflictHistory
 from .alert_turns import SentAlerts
 from .announcements import Announcements
 from .cluster import Cluster
+from .floor import FloorKeeper
 from .import_progress import Imports
 from .invalidations import Invalidations
 from .last_backup import Backups
@@ -46,6 +47,7 @@ class MasterBase(Node, ABC):
     idle_timeout: float
     vote_timeout: float
     verifies_addresses: bool
+    adds_copies: bool
     refusal: str
 
     # What it knows.
@@ -67,6 +69,7 @@ class MasterBase(Node, ABC):
     vitals: AllVitals
     delays: DelayProbes
     notes: Notes
+    floor: FloorKeeper
     imports: Imports
     backups: Backups
     truncations: list[Order]

@@ -3,6 +3,7 @@ import logging
 
 from ..cluster.ids import tid_text
 from ..cluster.nodes.node import Peer, handles, refused
+from ..cluster.table.floor import copies_needed
 from ..cluster.table.incomplete import is_partial
 from ..protocol.packets import (AlertsSent, BackupKept, ConflictsMet, DescribeActivity,
                                 DescribeConflicts, DescribeVitals, DiskFull, ExpectLoad,
@@ -119,12 +120,13 @@ def notes_kept(master: MasterWithServing, peer: Peer, packet: KeepNotes, request
 
 @handles(DiskFull, sender=NodeKind.STORAGE)
 def disk_is_full(master: MasterWithServing, peer: Peer, packet: DiskFull, request_id: int) -> None:
-    """Mark its cells out of date, except the only copies: for those it refuses writes."""
+    """Mark its cells out of date, except those that commits need: for these it refuses writes."""
     if master.phase != ClusterState.RUNNING:
         return                          # stale; the next refused write repeats the report
     table, storages = master.tables.newest, master.members.storages
+    needed = copies_needed(table, master.floor.current)
     cells = [(partition, id) for partition, id in table.cells_of([peer.id])
-             if any(other in storages for other in table.readable[partition] if other != id)]
+             if sum(other in storages for other in table.readable[partition]) > needed[partition]]
     if cells:
         peer.data.full = True
         master.log('the disk of %s is full: continuing without it; its copies are out of date (%d'

@@ -12,7 +12,7 @@
     backups, notes                        when the last one was made; state for the next primary
     imports                               what a backup may lack, and unfinished migrations
     tables, past_cells                    the partition tables on their way, in force, and before
-    outdating                             which cells are out of date, and why
+    outdating, floor                      which cells are out of date; which commits wait for that
     leading/                              who of several masters leads, and what the others do
     starting/                             how a term starts
     serving/                              what it does while the cluster is served
@@ -43,6 +43,7 @@ from .alert_turns import SentAlerts
 from .announcements import Announcements
 from .application_certificates import ApplicationCertificates
 from .cluster import Cluster
+from .floor import FloorKeeper
 from .import_progress import Imports
 from .invalidations import Invalidations
 from .last_backup import Backups
@@ -60,7 +61,7 @@ from .locked_out import LockedOut
 from .members import Members
 from .notes import Notes
 from .roster import Roster
-from .serving import commands, reports
+from .serving import commands, previous_release, reports
 from .serving.buckets import blob_store, deletion_requests
 from .serving.commit import handlers as commit_handlers
 from .serving.copies import handlers as copies_handlers
@@ -108,10 +109,11 @@ class Master(MasterWithServing):
     verifies_addresses = False          # of storages (address_checks.py); a daemon does
     measures_delays = False             # of other nodes (delay_probes.py); likewise
     refusal = ''                        # why its neoserver admits no application
+    adds_copies = False                 # as machines come (more_copies.py); a neoserver does
     delays_autostart = False            # its cluster may have grown beyond this machine
 
-    def __init__(self, rnd, cluster, address, partitions=100, replicas=0, autostart=None, name='',
-                 amounts=limits.AMOUNTS, masters=(), store=None,
+    def __init__(self, rnd, cluster, address, partitions=100, replicas=None, autostart=None,
+                 name='', amounts=limits.AMOUNTS, masters=(), store=None,
                  idle_timeout=limits.LOCK_PATIENCE, vote_timeout=limits.VOTE_TIMEOUT, run=1,
                  needs_run=False, policies=NO_POLICIES, resets_masters=False,
                  cluster_version=OLDEST):
@@ -139,7 +141,8 @@ class Master(MasterWithServing):
         self.roster = Roster(self, members)
         self.sent_alerts = SentAlerts(self, self.save_reports)
         self.announcements: Announcements = Announcements(
-            self, status, members, tables, self.storages, self.roster, self._save_reports_soon)
+            self, status, members, tables, self.storages, self.roster, self._save_reports_soon,
+            floor=lambda: self.floor.current)
         self.application_certificates = ApplicationCertificates(self, members, self.announcements)
         self.locked_out = LockedOut(self, self.announcements)
         self.invalidations = Invalidations(self, members, amounts)
@@ -158,6 +161,7 @@ class Master(MasterWithServing):
         self.voter = Voter(self, state, members, on_loss=self.unled)
         self.candidate = Candidate(self, state, members, tables, self.voter)
         self.notes = Notes(self, members, self.candidate)
+        self.floor: FloorKeeper = FloorKeeper(self, tables, self.notes)
         self.imports = Imports(self.notes, tables)
         self.backups = Backups(self, members, tables, self.notes, self.imports,
                                self._time_of_backups)
@@ -427,6 +431,7 @@ class Master(MasterWithServing):
     def table_is_in_force(self):
         """Another one than before."""
         self.membership.table_committed()
+        self.floor.table_committed()
         if self.phase not in SERVING:
             return
         if self.tables.history != self.serving.history:
@@ -609,4 +614,4 @@ class Master(MasterWithServing):
         blob_store, deletion_requests, commit_handlers, copies_handlers, history_handlers,
         backup_requests, retirement, resume, refused_nodes, locked_storages, admission,
         reachability_handlers, reports, settings_handlers, facts, finalize, placeholders,
-        sites_handlers, seeding, staging, in_place)
+        sites_handlers, seeding, staging, in_place, previous_release)

@@ -14,17 +14,19 @@ committed before any node relies on it.
 from ..cluster.nodes.node import Node, Refused
 from ..protocol.packets import Finish
 from ..protocol.types import ClusterState, ErrorCode
+from .floor import FloorKeeper
 from .members import Members
 from .tables import Cell, Tables
 
 
-def do_without(node: Node, members: Members, tables: Tables, packet: Finish,
+def do_without(node: Node, members: Members, tables: Tables, floor: FloorKeeper, packet: Finish,
                missing: dict[Cell, str]) -> None:
     """Mark as out of date the cells that became readable after the transaction began: they need not
-    have voted, and will replicate it.  Raises Refused if other cells did not vote, or if no copy
-    would remain."""
+    have voted, and will replicate it.  Raises Refused if other cells did not vote, or if too few
+    copies would remain."""
     table = tables.in_force.outdated(missing)
-    if node.phase != ClusterState.RUNNING or not table.operational(members.storages) or (
+    are_spare = table.operational(members.storages) and floor.allows(table)
+    if node.phase != ClusterState.RUNNING or not are_spare or (
             any(tables.past.was_readable(*cell, packet.table) for cell in missing)):
         (_, id), reason = next(iter(missing.items()))
         raise Refused(ErrorCode.RETRY, '%s %s' % (id, reason))

@@ -16,7 +16,7 @@ from ..cluster.table import timelines
 from ..cluster.table.partition_table import PartitionTable
 from ..protocol import limits
 from ..protocol.packets import Error, TableChanged, TableInForce, WriteTable
-from ..protocol.types import Cut, ErrorCode, Member, NodeKind, TableKey
+from ..protocol.types import Cut, ErrorCode, Floor, Member, NodeKind, TableKey
 from .cluster import Cluster
 from .leading.state import State
 from .members import Members
@@ -383,8 +383,8 @@ class Tables:
         self._keep(packet)
         Round(self._node, self, dict.fromkeys(self.present(), packet), kept)
 
-    def changed(self) -> TableChanged:
-        """What tells the table in force: one packet for all."""
+    def changed(self, floor: Floor | None) -> TableChanged:
+        """What tells the table in force: one packet for all.  The floor changes only with it."""
         if self._changed is None:
-            self._changed = TableChanged(self.in_force.pack())
+            self._changed = TableChanged(self.in_force.pack(), floor)
         return self._changed

@@ -457,6 +457,9 @@ Note = Struct('Note', """Numbers and texts that a primary leaves for its success
 with the highest `term`, then `serial`, counts.""",
               name=Name, term=Term, serial=Count, numbers=List(Count, limits.NOTE_NUMBERS),
               texts=Default(List(Label, limits.NOTE_TEXTS), ()))
+Floor = Struct('Floor', """A commit needs two readable copies of each partition that it writes to,
+except those that are `lifted`.  If it `holds_all`, commits to any partition wait until all have
+their copies.""", lifted=List(Count, limits.MAX_PARTITIONS), holds_all=Bool)
 WriterClaim = Struct('WriterClaim', """What a cluster knows of the writer's record in the backup of
 a `site`: it has had `token` at `beat`, and may have `next_token`.  `rival` says which record of
 another cluster it has seen since.""",

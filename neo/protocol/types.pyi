@@ -597,6 +597,10 @@ class Note(NamedTuple):
     @staticmethod
     def of(value: Any) -> Note: ...
 
+class Floor(NamedTuple):
+    lifted: tuple[int, ...]
+    holds_all: bool
+
 class WriterClaim(NamedTuple):
     site: str
     beat: int

@@ -1,15 +1,14 @@
 """The steps by which a server that ran alone adds the other members.  They are those of neoctl, and
-each of them can be repeated."""
+each of them can be repeated.  The primary then makes the copies."""
 import time
 
 from ..cluster.formatting import duration, size_text
 from ..cluster.monitoring.summary import filling
 from ..commands.base.connection import Connection
 from ..local.control import TO_STORAGE
-from ..protocol.packets import AddStorages, ChangeMasters, DescribeCluster, SetReplicas, Tweak
+from ..protocol.packets import AddStorages, ChangeMasters, DescribeCluster
 from ..protocol.types import Address, NodeInfo, NodeKind, NodeState
 from ..runtime.ask import NotReady
-from .settings import REPLICAS
 
 JOINING = 10.0                  # seconds in which a master that was added gets its vote
 POLL = .1
@@ -28,9 +27,6 @@ def add_members(admin: Connection, peers: list[tuple[str, int]]) -> None:
         admin.ask(AddStorages(tuple(pending)))
     for master in peers:
         _add_master(admin, Address(*master))
-    if description.table.replicas < REPLICAS:
-        admin.ask(SetReplicas(REPLICAS))
-    admin.ask(Tweak((), False))
 
 
 def _storage_of(description: DescribeCluster.Answer, master: tuple[str, int]) -> NodeInfo:
@@ -55,11 +51,11 @@ def _add_master(admin: Connection, address: Address) -> None:
 
 
 def progress(description: DescribeCluster.Answer) -> str:
-    """Say how far the second copy is, or return '' if it is complete."""
+    """Say how far the copies are, or return '' if they are complete."""
     storages = filling(description)
     if not storages:
         return ''
-    text = 'making the second copy: %s copied, %d copies of partitions to go' % (
+    text = 'making the copies: %s copied, %d copies of partitions to go' % (
         size_text(sum(storage['bytes'] or 0 for storage in storages)),
         sum(storage['rows'] for storage in storages))
     if seconds := max(storage['seconds'] or 0 for storage in storages):

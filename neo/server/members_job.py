@@ -8,6 +8,7 @@ from logging import INFO
 from math import inf
 from typing import NoReturn
 
+from ..cluster.monitoring.health import MORE_COPIES
 from ..commands.base.connection import Connection
 from ..configuration.conf_syntax import UsageError
 from ..local.forked import Channel
@@ -20,7 +21,7 @@ FIRST_PAUSE = .05               # seconds between two looks; it grows …
 BUSY_PAUSE = 1.0                # … to this while something waits for the result
 IDLE_PAUSE = 10.0
 STARTING = 10.0                 # seconds in which intact members start their cluster
-PROGRESS = 30.0                 # … between two lines about the second copy
+PROGRESS = 30.0                 # … between two lines about the copies
 
 
 class MembersJob:
@@ -85,11 +86,14 @@ class MembersJob:
         if self._progress_at == inf:
             return
         description = self._members.describe_cluster()
+        if any(problem.job == MORE_COPIES for problem in description.jobs):
+            self._progress_at = inf     # the status says what a person must do
+            return
         if description.table is None or not description.table.replicas:
-            return                      # the admin node has not received the new table yet
+            return                      # the primary has not begun the copies yet
         text = growth.progress(description)
         if not text:
-            self._log(INFO, 'the site now has two copies')
+            self._log(INFO, 'the site now has %d copies' % (description.table.replicas + 1))
             self._progress_at = inf
         elif time.monotonic() >= self._progress_at:
             self._log(INFO, text)

@@ -3,12 +3,12 @@ Nothing here does I/O."""
 from dataclasses import dataclass
 from typing import NamedTuple
 
+from ..cluster.balancing.topology import DEFAULT_COPIES
 from ..copying.backup.verification import Size
 from ..protocol.limits import FREE_SPACE_RESERVE
 from ..protocol.types import BlobSettings, DiskUse, Room
 from ..restoring import room
 from ..storage.engine.sqlite.sqlite_pricing import PRICING
-from .settings import REPLICAS
 
 DAMAGED = 'the database is damaged'
 
@@ -98,7 +98,7 @@ def _fit(size: Size, blobs: BlobSettings, disks: Disks, keeps_files: bool) -> Fi
     if backup:                          # it counts only if it is on the same disk
         backup = backup._replace(free=backup.free + freed)
     free = max(0, volume.free + freed - FREE_SPACE_RESERVE)
-    copies = min(REPLICAS + 1, disks.servers)
+    copies = min(DEFAULT_COPIES, disks.servers)
     rooms = [Room(disks.storage, free, DiskUse(volume.size, free, 0, 0, PRICING, volume.id),
                   cells=copies, partitions=disks.servers)]
     in_bucket = bool(blobs.current)

@@ -33,6 +33,7 @@ def attach_to_master(master: Master, loop: Loop, channel: Channel) -> None:
     def apply(message: Message) -> None:
         master.refusal = message['refusal']
     master.refusal = STARTING
+    master.adds_copies = True
     _follow(master, loop, channel, apply)
 
 

@@ -29,7 +29,6 @@ from .volume import CONTAINER_BACKUP
 
 KEEP = '30d'
 BACKUP_MAX_AGE = '15min'
-REPLICAS = 1                    # a site on several servers has two copies
 # SQLite's own cache, in the storage and in its reader.  The kernel caches the file anyway, and
 # gives that memory back when the container needs it.
 CACHE_KIB = 8192
@@ -179,11 +178,9 @@ class Settings:
         if daemon == MASTER:
             values = {'bind': readable(self.bind),
                       'state': os.path.join(self.directory, volume.STATE)}
-            # Both apply only to a new cluster, which needs all of the listed masters.
+            # It applies only to a new cluster, which needs all of the listed masters.
             if self.own in self.masters:
                 values['autostart'] = str(len(self.masters))
-            if self.peers:
-                values['replicas'] = str(REPLICAS)
             return values
         if daemon == STORAGE:
             path = quote(os.path.join(self.directory, volume.DATABASE))

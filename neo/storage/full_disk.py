@@ -2,8 +2,8 @@
 without it, and when it becomes readable again.
 
 The engine says whether there is space, and keeps promised space until a transaction is locked
-(engine/reserved_space.py).  A full storage counts as a failed one: if its partitions have other
-copies, the primary marks its cells out of date, and clients continue without it
+(engine/reserved_space.py).  A full storage counts as a failed one: if its partitions have enough
+other copies, the primary marks its cells out of date, and clients continue without it
 (docs/design/databases.md).
 """
 import logging
@@ -13,6 +13,7 @@ from ..cluster.balancing.nearly_full import low_space
 from ..cluster.formatting import size_text
 from ..cluster.monitoring.problems import read_only_server
 from ..cluster.nodes.node import Refused
+from ..cluster.table.floor import copies_needed
 from ..protocol import limits
 from ..protocol.packets import DiskFull
 from ..protocol.types import Encoding, ErrorCode, Metadata, Record
@@ -21,6 +22,7 @@ from .commit.transactions import Transactions
 from .conditions import Conditions
 from .disk_use import DiskUseReports, low_disks
 from .engine.interface import Space as DiskSpace
+from .notes import known_floor
 from .replication.watermarks import Cells
 
 SPACE = 'space'                 # timer
@@ -55,7 +57,7 @@ class Space:
         self.seen: DiskSpace | None = None              # at the last refresh
         self.reports = DiskUseReports(node)
         self._refused_at: float | None = None
-        self._refuses = False       # a write to the last copy of a partition was refused
+        self._refuses = False       # a write to a copy that commits need was refused
         self.full = False           # it ran out of space, and has not caught up yet
         self._full_at = 0.0
         self.without: dict[int, None] = {}      # ttids that continue without this storage
@@ -98,11 +100,12 @@ class Space:
             raise Refused(ErrorCode.NOT_HERE, 'no space was left for transaction %#x' % ttid)
 
     def _leave(self, partitions: set[int]) -> bool:
-        """Ask the primary to continue without this storage, if these have other copies."""
+        """Ask the primary to continue without this storage, if these have enough other copies."""
         node = self._node
         readable = node.readable.intersection(partitions)
+        needed = copies_needed(node.table, known_floor(node))
         if node.master is None or any(
-                len(node.table.readable[partition]) == 1 for partition in readable):
+                len(node.table.readable[partition]) <= needed[partition] for partition in readable):
             return False
         self.be_full()
         if readable:

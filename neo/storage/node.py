@@ -4,10 +4,11 @@ from functools import partial
 from ..cluster.monitoring import vitals
 from ..cluster.nodes.node import handler_table
 from ..cluster.table.cluster_version import TOO_OLD, is_too_old
+from ..cluster.table.floor import waiting_text
 from ..protocol import limits
-from ..protocol.packets import Identify
+from ..protocol.packets import Identify, StorageStops
 from ..protocol.types import ClusterState, NodeKind
-from . import (activity, garbage_list, growth, masters, notes, orderly_stop, reads,
+from . import (activity, garbage_list, growth, masters, notes, previous_release, reads,
                reference_index, restores, serve_clients, serve_master, serve_pruning, shrinking,
                undo, usage, workload)
 from .activity import Activity, Stopwatch
@@ -27,7 +28,7 @@ from .pack_slices import PACK, PackSlices
 from .pruning import PRUNE, Pruner
 from .queries import Queried
 from .readers.publisher import Publisher
-from .replication import confirmations, digests
+from .replication import digests
 from .replication.blind_writes import BLIND, Blind
 from .replication.bulk_load import BULK, BulkLoad
 from .replication.cleanup import LEFTOVERS, Cleanup
@@ -47,7 +48,7 @@ RETIREMENT = 'retirement'       # timer
 
 
 class Storage(activity.Measured, serve_pruning.Pruned, digests.Checked, Queried, workload.Timed,
-              confirmations.Confirming, orderly_stop.Stoppable):
+              previous_release.Confirming):
     """Keeps what its primary tells it to, in `engine`, and serves the clients it announces.
 
     Each base class declares the parts that one group of handlers uses.
@@ -90,7 +91,6 @@ class Storage(activity.Measured, serve_pruning.Pruned, digests.Checked, Queried,
 
         # Copies.
         cells, origins = self.cells, self.origins = Cells(self), Origins(self)
-        self.confirmations = confirmations.Confirmations(self, cells, conditions)
         self.links = links.Links(on_connected=lambda: self.filling.go_on(self))
         self.space = Space(self, transactions, conditions, cells, on_room=self._has_room)
         self.tombstones = Tombstones(self)
@@ -113,7 +113,6 @@ class Storage(activity.Measured, serve_pruning.Pruned, digests.Checked, Queried,
             self, self.stopwatch, stored=lambda: transactions.written,
             replicated=lambda: self.filling.written,
             scanned=lambda: self.throttle.seconds + self.scans.seconds)
-        self.orderly_stop = orderly_stop.OrderlyStop(self)
 
         self.stand_in = StandIn(self, transactions, conditions, self.leases, self.space,
                                 admit=self._admit,
@@ -207,7 +206,6 @@ class Storage(activity.Measured, serve_pruning.Pruned, digests.Checked, Queried,
         if peer.kind == NodeKind.MASTER:
             if peer is self.master:
                 self.master = self.term = None
-                self.orderly_stop.primary_lost()
                 self.stop_serving('the connection to the master was lost')
             peer.data.lost(self, 'the connection was lost: %s' % reason)
         elif peer.kind == NodeKind.CLIENT:
@@ -247,6 +245,10 @@ class Storage(activity.Measured, serve_pruning.Pruned, digests.Checked, Queried,
         self.readers.update()
         if not self.retired <= before:      # else it has been set, and tables may come often
             self.set_timer(RETIREMENT, self.now + limits.RETIREMENT)
+
+    def why_commits_wait(self) -> str:
+        """Describe the partitions that are below the floor, or return ''."""
+        return waiting_text(self.table, notes.known_floor(self))
 
     def stop_serving(self, reason):
         """Close all clients, and keep only what was voted or locked."""
@@ -288,8 +290,6 @@ class Storage(activity.Measured, serve_pruning.Pruned, digests.Checked, Queried,
             self.set_timer(CHECKPOINT, self.now)        # after the answers of this turn
         if self.batch.commit and self.engine.has_dropped:
             self.want_slices(RELEASE)
-        if self.batch.commit and self.confirmations.owed:
-            self.confirmations.answer()
         if self.workload.is_watched:
             self.workload.turn_ends()
         batch = super().ready()
@@ -298,7 +298,9 @@ class Storage(activity.Measured, serve_pruning.Pruned, digests.Checked, Queried,
         return batch
 
     def before_end(self):
-        return self.orderly_stop.begin()
+        if self.master is not None:
+            self.send(self.master, StorageStops())
+        return False
 
     def stop(self):
         """A clean end of this process: commit what nobody has waited for."""
@@ -384,7 +386,7 @@ class Storage(activity.Measured, serve_pruning.Pruned, digests.Checked, Queried,
             self._timers[name]()
 
     handlers = handler_table(
-        confirmations, garbage_list, orderly_stop,
+        garbage_list, previous_release,
         reference_index, restores, serve_pruning,
         activity, digests, links, masters, notes, reads, serve_clients, serve_master, shrinking,
         growth, undo, usage, vitals, workload)

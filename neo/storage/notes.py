@@ -1,11 +1,13 @@
 """Keeps the primary's notes for its successors (neo/master/notes.py)."""
 from ..cluster.formatting import printable
 from ..cluster.nodes.node import Peer, handles
-from ..cluster.notes.declared import EARLIER_BACKUP, AwaitedBackup
+from ..cluster.notes.declared import EARLIER_BACKUP, LIFTED_FLOOR, AwaitedBackup
+from ..cluster.notes.layout import Content
 from ..cluster.notes.merging import merged
+from ..cluster.table.floor import floor_of
 from ..protocol.limits import MAX_NAME
 from ..protocol.packets import KeepNotes
-from ..protocol.types import ClusterState, NodeKind, Note
+from ..protocol.types import ClusterState, Floor, NodeKind, Note
 from .base import StorageBase
 
 NOTES = 'notes'                 # a named value outside State: older releases ignore it
@@ -20,6 +22,13 @@ def note_of_file(content: bytes) -> Note:
 
 def _kept(node: StorageBase) -> dict[str, Note]:
     return {note.name: note for note in map(Note.of, node.engine.get(NOTES) or ())}
+
+
+def known_floor(node: StorageBase) -> Floor | None:
+    """Return the floor of the committed table, by the notes that are kept here."""
+    note = _kept(node).get(LIFTED_FLOOR.name)
+    records = [] if note is None else LIFTED_FLOOR.decode(Content(note.numbers, note.texts))
+    return floor_of(node.table, next(iter(records), None))
 
 
 def report_notes(node: StorageBase, master: Peer) -> None:

@@ -2,6 +2,7 @@
 from ...cluster.ids import without_chunks
 from ...cluster.nodes.context import Context
 from ...cluster.nodes.node import handles
+from ...cluster.table.floor import waiting_text
 from ...protocol import limits
 from ...protocol.errors import ProtocolError
 from ...protocol.packets import Finish, Invalidate, MayBeAhead, WhatBecameOf
@@ -65,7 +66,12 @@ class Outcomes:
 
     def ask(self, client):
         """Ask the primary about those that are unknown."""
-        if client.phase == ClusterState.RUNNING:
+        if client.phase == ClusterState.RUNNING and client.waiting_partitions:
+            # It gives no answer below the floor, and other threads must read meanwhile.
+            if client.told.are_held:
+                client.told.release()
+                client.operations.resume_stalled(client)
+        elif client.phase == ClusterState.RUNNING:
             for operation in self.answerable(client):
                 ttid = operation.ttid
                 if ttid not in self._asked:
@@ -187,6 +193,8 @@ class Finishing(Operation):
         return client.missing() if self.ttid in client.outcomes.unknown else ''
 
     def waits_for(self, client):
+        if client.phase == ClusterState.RUNNING and client.waiting_partitions:
+            return waiting_text(client.table, client.floor)
         if self.ttid in client.outcomes.unknown:
             return '%s, to find out whether transaction %#x was committed' % (
                 client.missing() or 'waiting for the primary', self.ttid)
@@ -239,6 +247,9 @@ class Finishing(Operation):
             transaction.error = StoreAgain(str(failure), client.outcomes.era)
             self.fail(client, transaction.error)
         else:
+            if error.error == ErrorCode.RETRY and self.imposed is not None:
+                # It has no promise, and is repeated as after a failover.
+                failure = StoreAgain(str(failure), client.outcomes.era)
             transaction.error = failure
             self.fail(client, failure)
             client.abort(transaction)

@@ -7,7 +7,7 @@ from ...cluster.nodes.node import Peer
 from ...cluster.table.partition_table import PartitionTable
 from ...protocol import limits
 from ...protocol.packets import Error
-from ...protocol.types import ErrorCode, Imported, Record
+from ...protocol.types import ErrorCode, Floor, Imported, Record
 from ..core.links import Link, Links
 from ..core.operation import Member, Operation
 from ..exception import StoreAgain, TransactionFailed, exception_for
@@ -29,6 +29,8 @@ class Router(Member, Protocol):
     routing: Routing
     links: Links
     amounts: limits.Amounts
+    floor: Floor | None
+    waiting_partitions: frozenset[int]
 
     @property
     def outcomes(self) -> HasEra: ...
@@ -135,14 +137,20 @@ def has_complete_copy(client: C, transaction: Open[C]) -> bool:
     return True
 
 
+def is_at_floor(client: Router, transaction: Routed) -> bool:
+    """Return whether it must wait for a second copy (docs/design/floor.md)."""
+    waiting = client.waiting_partitions
+    return bool(waiting) and not waiting.isdisjoint(touched(transaction))
+
+
 def hold_back(client: C, transaction: Open[C]) -> bool:
     """Return whether a vote must wait before it asks any storage, because it needs one that is
-    unreachable.  Its locks on the others would stall well connected clients meanwhile."""
+    unreachable, or a second copy.  Its locks would stall other clients meanwhile."""
     if transaction.importing is not None:
         return False
     needs_unreachable = any(id in transaction.parts and needs(transaction, id, client.table)
                             for id in client.links.unreachable.reported)
-    if not needs_unreachable:
+    if not needs_unreachable and not is_at_floor(client, transaction):
         return False
     if any(part.asked or part.voted for part in transaction.parts.values()):
         return False                    # it has locks already, and resolved records must get there

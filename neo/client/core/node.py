@@ -26,12 +26,13 @@ from collections.abc import Iterator
 from ...cluster.nodes import discovery
 from ...cluster.nodes.node import Node, Peer, handler_table
 from ...cluster.nodes.roles import client_label
+from ...cluster.table.floor import waiting_partitions
 from ...cluster.table.partition_table import PartitionTable
 from ...cluster.table.policies import PLACEHOLDERS
 from ...cluster.table.sites import is_paused
 from ...protocol import limits
 from ...protocol.packets import Identify, TableTaken
-from ...protocol.types import ClientKind, ClusterState, NodeKind, TableKey
+from ...protocol.types import ClientKind, ClusterState, Floor, NodeKind, TableKey
 from ..cache import catching_up
 from ..cache.cache import Cache
 from ..cache.changes import Changes
@@ -99,6 +100,8 @@ class ClientNode(Node):
         self.met_another_cluster = False        # at a listed address, since the last primary
         self.met_earlier_state = False          # of this cluster, likewise
         self.table: PartitionTable = None       # None until the first one arrives
+        self.floor: Floor | None = None
+        self.waiting_partitions: frozenset[int] = frozenset()   # below the floor
         self.table_of: bytes = None     # the id of its cluster
         self.routing: Routing = None    # of transactions that begin now
         self.taken: TableKey = None     # of the newest table by which all are routed
@@ -352,7 +355,9 @@ class ClientNode(Node):
             self.send(self.primary, packet)
 
     # -- the table ----------------------------------------------------------------------------
-    def use_table(self, table):
+    def use_table(self, table, floor=None):
+        had_to_wait = bool(self.waiting_partitions)
+        self.floor, self.waiting_partitions = floor, waiting_partitions(table, floor)
         former, self.table, self.table_of = self.table, table, self.cluster_id
         if table.policies.placeholders and not (former and former.policies.placeholders):
             self.log(PLACEHOLDERS, level=logging.WARNING)
@@ -365,6 +370,10 @@ class ClientNode(Node):
             outages.table_changed(self, transaction, former)
         self.reservations.review(self)
         self.take_table()
+        if had_to_wait:
+            for transaction in list(self.transactions.values()):
+                transaction.end_vote(self)
+            self.outcomes.ask(self)
 
     def route(self):
         """Links have changed: with a storage that is being filled, more or fewer are written to."""

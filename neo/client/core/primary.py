@@ -141,7 +141,7 @@ def table_changed(client, peer, packet, request_id):
             client.table.partitions, len(packet.table.rows)))
     if client.phase != ClusterState.RECOVERING and packet.table.run != client.table.run:
         raise ProtocolError('the partition table has another placement than before')
-    client.use_table(PartitionTable.unpack(packet.table))
+    client.use_table(PartitionTable.unpack(packet.table), packet.floor)
     if client.primary is peer:
         client.lineage = client.lineage.joined(client.cluster_id, client.history, client.table.cuts)
     if client.sites is not None and client.primary is peer:

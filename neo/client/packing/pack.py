@@ -9,7 +9,6 @@ from contextlib import closing, contextmanager, nullcontext, suppress
 from ...cluster.durations import period_words
 from ...cluster.formatting import size_text
 from ...cluster.ids import tid_at, tid_text, time_of, utc
-from ...cluster.table.facts import endangered_text
 from ...cluster.table.timelines import binding, is_removed
 from ...protocol.limits import CLOCK_TOLERANCE
 from ...protocol.packets import TakeTurn
@@ -26,6 +25,8 @@ UNKNOWN_AGE = ('pack: unreferenced objects are kept: keep-history has removed th
                ' remove them, pack with no more days than keep-history, or set collect-every')
 DAY = 86400
 ROUNDING = 1e-5                 # the relative error of a number of days with six digits
+ENDANGERED = ('pack: if the other copy is lost before the out-of-date storage %s has replicated'
+              ' everything up to now, even a forced start may fail, and only a backup remains')
 
 
 class Packer:
@@ -67,9 +68,9 @@ class Packer:
             with nullcontext() if dry_run else turn_to_pack(self._access), self._access.hold(0):
                 if warns and (loss := self.loss(seconds, 'pack with days=%s')):
                     self._log(logging.WARNING, loss)
-                if warns and (ids := self._history.table().needed_out_of_date()):
-                    self._log(logging.WARNING, 'pack: ' + endangered_text(
-                        'the out-of-date storage ' + ', '.join(ids)))
+                table = self._history.table()
+                if warns and table.has_lone_copy() and (ids := table.needed_out_of_date()):
+                    self._log(logging.WARNING, ENDANGERED % ', '.join(ids))
                 return self._run(seconds, referencesf, gc, dry_run)
 
     def limits(self, seconds: float) -> tuple[int, int]:

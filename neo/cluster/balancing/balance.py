@@ -151,17 +151,34 @@ def only_on(table, storages):
     return [row for row, readable in enumerate(table.readable) if not set(readable) - set(storages)]
 
 
-def may_lose(table, homes, broken=()):
+def may_lose(table, homes, broken=(), needed=None):
     """Return how many `(storages, machines, zones)` can be lost, whichever they are, with every
     partition still readable; -1 if one is unreadable already.  `homes` has the labels of the
     running storages.  The `broken` copies, (partition, storage), have corrupt records: they count
-    as one copy, and only if the partition has no other."""
+    as one copy, and only if the partition has no other.  `needed` has, for each partition, the
+    number of copies that must remain, if that is not one."""
     there = [[id for id in readable if id in homes] for readable in table.readable]
+    if not all(there):
+        return -1, -1, -1
     readers = [[id for id in ids if (row, id) not in broken] or ids[:1]
                for row, ids in enumerate(there)]
-    return (min(map(len, readers)) - 1,
-            min(len({homes[id] for id in ids}) for ids in readers) - 1,
-            min(len({topology.zone(homes[id]) for id in ids}) for ids in readers) - 1)
+    needed = needed or [1] * table.partitions
+    zones = {id: topology.zone(label) for id, label in homes.items()}
+    return tuple(min(_dispensable([domains[id] for id in ids], count)
+                     for ids, count in zip(readers, needed))
+                 for domains in ({id: id for id in homes}, homes, zones))
+
+
+def _dispensable(domains, needed):
+    """Return how many domains can be lost, whichever they are, if `needed` copies must remain.
+    `domains` has that of each copy."""
+    left, count = len(domains), 0
+    for _, copies in Counter(domains).most_common():
+        left -= copies
+        if left < needed:
+            break
+        count += 1
+    return count
 
 
 def lacking(table):

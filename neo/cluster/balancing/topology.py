@@ -5,6 +5,7 @@ from collections.abc import Iterable, Mapping
 from functools import lru_cache
 
 SEPARATOR = '/'
+DEFAULT_COPIES = 3
 Domain = tuple[str, ...]        # the leading levels of a label
 
 
@@ -20,6 +21,13 @@ def zone(label: str) -> str:
 
 def has_zones(labels: Iterable[str]) -> bool:
     return any(SEPARATOR in label for label in labels)
+
+
+def default_replicas(labels: Iterable[str]) -> int:
+    """Return the number of replicas for storages with these labels, unless an operator has chosen
+    it: a copy on each machine, up to three."""
+    machines = len(set(labels))
+    return max(0, min(machines, DEFAULT_COPIES) - 1)
 
 
 def common_levels(label: str, other: str) -> int:

@@ -8,14 +8,15 @@ from ...protocol.packets import DescribeCluster
 from ...protocol.types import (ClusterState, NodeInfo, NodeKind, NodeState, Problem, Reach, Rebuild,
                                Severity)
 from ..formatting import rows_text
+from ..table.floor import copies_needed
 from ..table.incomplete import ACCEPT
 from ..table.partition_table import PartitionTable
 from ..table.policies import IN_RESERVE, REBUILD_AFTER, REPLACES
 from . import problems as kinds
 from .machines import machines
 from .older_problems import problems_of
-from .summary import (Data, Security, condition_of_master, drained, filling, has_room, is_damaged,
-                      may_lose, security, summary)
+from .summary import (Data, Security, condition_of_master, drained, filling, floor, has_room,
+                      is_damaged, may_lose, security, summary)
 
 RESTORING = 'a restore has not finished: keep the applications stopped'
 UNFINISHED = 'a migration has not finished'
@@ -26,6 +27,7 @@ BACKUP_CHECK, MIGRATION, COPY = 'backup check', 'migration', 'copy'       # jobs
 DIVERGED = 'diverged backup'            # a job too
 AWAITED_RESTORE = 'awaited restore'     # and another
 HELD_EXPIRY = 'backup expiry'           # likewise
+MORE_COPIES = 'more copies'             # likewise
 # After the directory in a failed check.  NEO 2.8 shows it as it is, and notes store it.
 HELD_MARK = ' (only its expiry, which left-out blobs hold back: see the log of the backup)'
 WHY_DIVERGED = 'the cluster was emptied, cloned, force-started, or started from old disks'
@@ -38,6 +40,7 @@ OK, WARNING, CRITICAL = range(3)        # exit statuses of monitoring plugins
 NAMES = 'OK', 'WARNING', 'CRITICAL'
 SERVES = 'cluster'                      # subject of a problem of the whole cluster
 SPLIT_BRAIN = 'split brain'
+AT_FLOOR = 'floor'
 DOWN = '%s is down'
 GENERAL = 'general'                     # kind of a problem that its subject identifies
 MASTER, STORAGE = NodeKind.MASTER, NodeKind.STORAGE
@@ -56,7 +59,7 @@ def check(description: DescribeCluster.Answer) -> tuple[int, str]:
 
 
 def is_stalled(description: DescribeCluster.Answer) -> bool:
-    return not is_serving(description) or any(
+    return not is_serving(description) or bool(floor(description)) or any(
         node.reach == Reach.BLOCKING for node in description.nodes)
 
 
@@ -112,7 +115,7 @@ def find_problems(description: DescribeCluster.Answer, silences: bool = True) ->
     silenced = in_maintenance(description) if silences else []
     found = [problem for problem in _node_problems(description) if problem.subject not in silenced]
     for subject, text in _general_problems(description, silenced):
-        is_critical = subject in (SPLIT_BRAIN, AWAITED_RESTORE)
+        is_critical = subject in (SPLIT_BRAIN, AWAITED_RESTORE, AT_FLOOR)
         severity = Severity.CRITICAL if is_critical else Severity.WARNING
         found.append(Problem(GENERAL, subject, severity, text))
     return found
@@ -160,9 +163,12 @@ def _general_problems(description: DescribeCluster.Answer,
              if storage['id'] not in unreachable(description) and storage['id'] not in silenced]
     if found['lacking']:
         wrong.append(('copies', '%s: fewer copies than configured' % rows_text(found['lacking'])))
-    if found['replicas'] and (found['may_lose'] or {}).get('storages') == 0 and (
+    if found['floor']:
+        wrong.append((AT_FLOOR, found['floor']['text']))
+    elif found['replicas'] and (found['may_lose'] or {}).get('storages') == 0 and (
             not _has_reserve_with(description, silenced)):
-        wrong.append(('reserve', 'no redundancy is left'))
+        wrong.append(('reserve', 'one more failure would stop commits' if description.floor
+                      else 'no redundancy is left'))
     wrong += [(name, '%s: %s' % (name, policy['problem']))
               for name, policy in found['policies'].items()
               if policy['problem']]
@@ -191,9 +197,10 @@ def _has_reserve_with(description: DescribeCluster.Answer, ids: Collection[str])
     table = PartitionTable.unpack(description.table)
     running = {node.id: node for node in description.nodes
                if node.state == NodeState.RUNNING and not node.refused}
+    needed = copies_needed(table, description.floor)
     return all(sum(id in ids or id in table.readable[partition] and id in running
-                   and not is_damaged(running[id], partition) for id in cells) > 1
-               for partition, cells in enumerate(table.rows))
+                   and not is_damaged(running[id], partition) for id in cells)
+               > needed[partition] for partition, cells in enumerate(table.rows))
 
 
 def held_label(directory: str) -> str:

@@ -6,6 +6,7 @@ from ...protocol.types import NodeInfo, NodeState
 from ..formatting import rows_text
 from ..ids import node_order
 from ..nodes.quorum import Quorum, agree, half, majority
+from ..table.floor import copies_needed
 from ..table.partition_table import PartitionTable
 from .health import MASTER, STORAGE, bypassed, is_serving, slow_storages, why_not_serving
 from .summary import is_damaged
@@ -45,6 +46,11 @@ def _why_needed(description: DescribeCluster.Answer, id: str, running: set[str])
             id, rows_text(alone), ', '.join(
                 other + (' lacks files of large values' if nodes[other].lacks_files
                          else ' has corrupt records') for other in sorted(damaged, key=node_order)))
+    needed = copies_needed(table, description.floor)
+    if short := [partition for partition, cells in enumerate(table.readable)
+                 if id in cells and len(left.intersection(cells)) < needed[partition]]:
+        return 'without %s, commits would wait for a second copy of %s%s' % (
+            id, rows_text(short), _about_bypass(description, table, id, short))
     if nodes[id].kind == MASTER and not any(nodes[other].kind == MASTER for other in left):
         return '%s is the only running master' % id
     voters = table.voters()
@@ -70,36 +76,9 @@ def _quorum(voters: Collection[str], primary_stops: bool) -> Quorum:
     return half(voters)
 
 
-def stops_needing(daemons: Collection[NodeInfo], table: PartitionTable, primary: str,
-                  bypassed: Collection[str], stopping: Collection[str]) -> list[str]:
-    """Return the nodes among `stopping` that cannot stop without the copies or the votes of the
-    `bypassed` storages, whether they stop alone or after the others.  Those storages count as out
-    of date, even if their bypass has yet to begin."""
-    nodes = {info.id: info for info in daemons}
-    running = {info.id for info in daemons if info.state == NodeState.RUNNING and not info.refused}
-    readable = [[id for id in cells if id not in bypassed] for cells in table.readable]
-    voters = [id for id in table.voters() if id not in bypassed]
-
-    def needs_copy(id: str, left: set[str]) -> bool:
-        partitions = _last_intact_copies(nodes, readable, id, left)
-        return any(other in table.rows[partition] for partition in partitions for other in bypassed)
-
-    def needs_vote(id: str, left: set[str]) -> bool:
-        if id not in voters or agree(left, _quorum(voters, id == primary)):
-            return False
-        # Only a storage with a readable cell votes.
-        return agree({*left, *bypassed}, _quorum([*voters, *bypassed], id == primary))
-
-    after_all = running.difference(stopping)
-    return [id for id in stopping
-            if needs_copy(id, after_all) or needs_vote(id, after_all)
-            or needs_vote(id, running - {id})]
-
-
 def _about_bypass(description: DescribeCluster.Answer, table: PartitionTable, id: str,
                   partitions: list[int]) -> str:
-    """Return how to get a bypassed copy of these partitions back, or ''.  Maintenance does not end
-    the bypass under an older primary, which reports nothing as `set_aside`."""
+    """Return how to get a bypassed copy of these partitions back, or ''."""
     for node in description.nodes:
         has_copy = any(node.id in table.rows[partition] for partition in partitions)
         if node.id == id or not has_copy or node.state != NodeState.RUNNING:

@@ -18,6 +18,7 @@ from ..placement import Placement
 from ..table.blob_settings import bucket_of, forgotten_buckets, location_of, store_text, url_of
 from ..table.cluster_version import CURRENT, RELEASES, is_finalized
 from ..table.facts import packed_so_far
+from ..table.floor import below_floor, copies_needed, waiting_text
 from ..table.partition_table import PartitionTable
 from ..table.policies import BLOB_GRACE, MAINTENANCE_LEFT, POLICIES
 from ..table.sites import role_of
@@ -144,7 +145,7 @@ def is_damaged(info: NodeInfo, partition: int) -> bool:
 
 def may_lose(description: DescribeCluster.Answer) -> dict[str, int] | None:
     """Return how many storages, machines and, if labels have levels, zones can fail at once without
-    stopping the cluster; None if it is not serving."""
+    stopping commits; None if it is not serving."""
     if description.table is None or description.state != ClusterState.RUNNING:
         return None
     homes = {info.id: info.topology for info in description.nodes
@@ -153,14 +154,15 @@ def may_lose(description: DescribeCluster.Answer) -> dict[str, int] | None:
     broken = {(partition, info.id) for info in description.nodes
               for partition in (range(table.partitions) if info.lacks_files or info.refused
                                 else info.broken)}
-    storages, _, _ = balance.may_lose(table, homes, broken)
+    needed = copies_needed(table, description.floor)
+    storages, _, _ = balance.may_lose(table, homes, broken, needed)
     if storages < 0:
         return None
     servers = shared_servers(description.nodes)
 
     def reserve(domains: dict[str, str]) -> int:
         domains = merged(domains, servers)
-        _, copies, _ = balance.may_lose(table, {id: domains[id] for id in homes}, broken)
+        _, copies, _ = balance.may_lose(table, {id: domains[id] for id in homes}, broken, needed)
         return min(int(copies), quorum_reserve(description, table, domains))
 
     names = machine_names(description.nodes)
@@ -171,6 +173,22 @@ def may_lose(description: DescribeCluster.Answer) -> dict[str, int] | None:
         zone_names = {id: topology.zone(name) for id, name in names.items()}
         found['zones'] = reserve(zone_names)
     return found
+
+
+def floor(description: DescribeCluster.Answer) -> Data | None:
+    """Return the partitions whose commits wait for a second copy, or None if there are none."""
+    if description.table is None or description.floor is None:
+        return None
+    table = PartitionTable.unpack(description.table)
+    partitions = below_floor(table, description.floor)
+    if not partitions:
+        return None
+    # The command refuses more copies than the cluster has storages for.
+    staying = [node for node in description.nodes if node.kind == NodeKind.STORAGE
+               and node.state != NodeState.PENDING and node.id not in table.leaving]
+    text = '%s. To commit on one disk instead, run `neoctl set replicas %d`' % (
+        waiting_text(table, description.floor), int(len(staying) > 1))
+    return {'partitions': partitions, 'text': text}
 
 
 def filling(description: DescribeCluster.Answer) -> list[Data]:
@@ -435,6 +453,7 @@ def summary(description: DescribeCluster.Answer) -> Data:
             if description.table else None,
             'replicas': description.table[2] if description.table else None,
             'may_lose': may_lose(description),
+            'floor': floor(description),
             'shared_servers': [server._asdict() for server in shared_servers(description.nodes)],
             'lacking': balance.lacking(PartitionTable.unpack(description.table))
             if description.table else [],

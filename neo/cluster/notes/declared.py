@@ -322,6 +322,18 @@ class CheckPass(NamedTuple):
     bitmaps: Rest               # the partitions that are repaired, unrepaired and incomplete
 
 
+class LiftedFloor(NamedTuple):
+    """The partitions that have not had three readable copies yet."""
+    forced_start: str           # the timeline of the last one that the note accounts for, or ''
+    partitions: Rest            # a bitmap
+
+
+LIFTED_FLOOR = _declare(
+    'lifted floor', LiftedFloor, WITH_TABLE,
+    if_lost='Commits wait for a second copy, even if their partition has never had three.')
+REPLICAS_DECIDED = _declare(
+    'replicas decided', Flag, WITH_TABLE,
+    if_lost='A site of neoservers makes its third copy again.')
 RUNNING_CHECK = _declare(
     'check', CheckPass, LAZY,
     if_lost='The pass begins again.')

@@ -46,9 +46,3 @@ def packed_so_far(pack: Pack) -> int:
 def beyond(next_oid: int) -> int:
     """Return the first oid for a copy whose source may have continued from `next_oid`."""
     return max(next_oid, min(next_oid + OID_MARGIN, MAX_OID - OID_MARGIN))
-
-
-def endangered_text(storages: str) -> str:
-    """Describe what a manual pack or truncation costs these out-of-date storages."""
-    return ('if the other copy is lost before %s has replicated everything up to now, even a forced'
-            ' start may fail, and only a backup remains' % storages)

@@ -2,7 +2,6 @@
 from ...cluster.ids import tid_text
 from ...cluster.monitoring import health
 from ...cluster.monitoring.summary import Nothing, state_of
-from ...cluster.table.facts import endangered_text
 from ...cluster.table.partition_table import PartitionTable
 from ...cluster.table.policies import KEEP_HISTORY, POLICIES
 from ...protocol.packets import DescribeCluster
@@ -58,19 +57,3 @@ def _commits(after: int, last: int) -> str:
     if not after:
         return 'the commits up to ' + tid_text(last)
     return 'the commits after %s, up to %s' % (tid_text(after), tid_text(last))
-
-
-def bypassed_copy(description: DescribeCluster.Answer) -> str:
-    """Describe what a pack or a truncation costs during a bypass, or return ''."""
-    if description.table is None:
-        return ''
-    ids = needed_bypassed(description)
-    if not ids:
-        return ''
-    return endangered_text('the bypassed storage ' + ', '.join(ids))
-
-
-def needed_bypassed(description: DescribeCluster.Answer) -> list[str]:
-    """Return the bypassed storages that could still replace a lost copy."""
-    set_aside = {*description.set_aside, *health.bypassed(description)}
-    return [id for id in table_of(description).needed_out_of_date() if id in set_aside]

@@ -12,7 +12,7 @@ from ...cluster.formatting import rows_text
 from ...cluster.ids import node_order
 from ...cluster.monitoring.health import (AWAITED_RESTORE, BACKUP_CHECK, COPY, DIVERGED,
                                           HELD_EXPIRY, MIGRATING, MIGRATION, MIGRATION_IN_USE,
-                                          UNFINISHED, WHY_DIVERGED)
+                                          MORE_COPIES, UNFINISHED, WHY_DIVERGED)
 from ...cluster.nodes.context import Gathering
 from ...cluster.nodes.node import Node, Peer, Refused, handles, refused
 from ...cluster.table.incomplete import ACCEPT, incomplete_text
@@ -28,6 +28,7 @@ from ..last_backup import Backups
 from ..refusal import refusals
 from .checks import departing_cells
 from .checks.comparison import Task
+from .copies.more_copies import keep_number
 from .copies.rebuild_status import reserve_text
 from .copies.retiring import dismiss
 from .database_size import size_of_one_copy
@@ -81,6 +82,11 @@ def describe_ids(master: MasterWithServing, peer: Peer, packet: DescribeIds,
     serving = master.serving
     refused_for = refusals(serving, master.refusal)
     used = {id: storage.data.space.used for id, storage in master.members.storages.items()}
+    jobs = job_problems(master.backups, master.imports,
+                        serving.transactions.last_told if serving else None,
+                        serving.completeness.reason if serving else Incomplete.NO, refused_for)
+    if serving and serving.more_copies.problem:
+        jobs += JobProblem(MORE_COPIES, serving.more_copies.problem),
     master.answer(peer, request_id, DescribeIds.Answer(
         master.cluster.id,
         serving.standby.last_shown if serving else 0,
@@ -95,9 +101,7 @@ def describe_ids(master: MasterWithServing, peer: Peer, packet: DescribeIds,
         used=min(MAX_ID, sum(filter(None, used.values()))),
         size=size_of_one_copy(master.tables.in_force, used) if serving else None,
         protocols=master.members.protocols(),
-        jobs=job_problems(master.backups, master.imports,
-                          serving.transactions.last_told if serving else None,
-                          serving.completeness.reason if serving else Incomplete.NO, refused_for),
+        jobs=jobs,
         staging=serving.staging.read() if serving else None,
         bypass_slow=bypasses_slow(master.notes) if serving else None,
         set_aside=tuple(serving.bypass_times.set_aside()) if serving else (),
@@ -312,14 +316,18 @@ def set_replicas(master: MasterWithServing, peer: Peer, packet: SetReplicas,
         raise refused('%d replicas need %d storages in the cluster, and there %s', replicas,
                       replicas + 1, 'is 1' if count == 1 else 'are %d' % count)
     if replicas == before.replicas:
-        master.answer(peer, request_id, SetReplicas.Answer(
-            'there is nothing to change: the number of replicas is already %d' % replicas))
-        return
-    ordered(master, peer, 'the number of replicas is now %d, it was %d', replicas, before.replicas)
-    master.serving.commands.write(
-        peer, request_id, before.next(replicas=replicas), SetReplicas.Answer(
-            'the number of replicas is now %d, it was %d. To %s copies: neoctl tweak' % (
-                replicas, before.replicas, 'make' if replicas > before.replicas else 'remove')))
+        text = 'there is nothing to change: the number of replicas is already %d' % replicas
+    else:
+        text = 'the number of replicas is now %d, it was %d' % (replicas, before.replicas)
+        ordered(master, peer, '%s', text)
+        text += '. To %s copies: neoctl tweak' % (
+            'make' if replicas > before.replicas else 'remove')
+    table = before.next(replicas=replicas)
+    keep_number(master.notes)
+    master.floor.prepare_replicas(table)
+    # Storages sync the notes with this table.  The next primary needs one of them to start.
+    storages = {storage.id: storage for storage in master.tables.present()}
+    master.serving.commands.write(peer, request_id, table, SetReplicas.Answer(text), told=storages)
 
 
 @handles(Shrink, sender=ADMIN)

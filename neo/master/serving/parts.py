@@ -24,7 +24,7 @@ from .commit.tids import Clock, Finishing, Transactions
 from .copies.kept_cells import KeptCells
 from .copies.last_copies import LastCopies
 from .copies.maintenance import MaintenanceWindows
-from .copies.positions import Positions
+from .copies.more_copies import MoreCopies
 from .copies.rebuilding import Rebuilding
 from .copies.replacing import Replacing
 from .copies.replication import FILL, Replication
@@ -50,7 +50,6 @@ from .history.truncation import Truncation
 from .reachability.bypass import Bypass
 from .reachability.bypass_times import BypassTimes
 from .reachability.exclusions import Exclusions
-from .reachability.planned_stops import PlannedStops
 from .reachability.reachability import REACH, Reachability
 from .reachability.slow_primary import SlowPrimary
 from .reachability.slow_storages import SlowStorages
@@ -105,21 +104,17 @@ class Serving:
         self.backup_turns = BackupTurns(node, members, master.notes, self.confirmation,
                                         self.oids.flush)
         self.holds = Holds(node, members, tables, transactions, self.clock, self.registry, limits)
-        positions = Positions(node, members, tables, transactions)
-        lagging = LaggingCopies(node, members, tables, self.holds, positions,
-                                self.bypass_times.set_aside, limits)
+        lagging = LaggingCopies(members, tables, self.holds, exclusions.is_bypassed, limits)
         self.limited_holds = LimitedHolds(node, tables, self.clock, self.holds, lagging,
                                           self.registry, master.notes, limits, last_told,
                                           self.clock_watch.gaps)
 
         # Copies.
-        self.planned_stops = PlannedStops(node, members, tables, announcements, self.bypass_times)
         bypass = Bypass(
             node, members, tables, announcements, master.delays, exclusions,
-            SlowStorages(node, members, tables, storages, master.notes, master.delays,
-                         self.planned_stops),
+            SlowStorages(node, members, tables, storages, master.notes, master.delays),
             SlowPrimary(node, members, master.notes, master.delays, master.hand_over),
-            self.bypass_times, self.planned_stops, positions, self._is_steady)
+            self.bypass_times, self._is_steady)
         self.reachability = Reachability(
             node, members, tables, storages, announcements, master.cluster.name,
             master.verifies_addresses, exclusions, bypass, self._is_steady,
@@ -130,7 +125,7 @@ class Serving:
         self.packing = Packing(node, members, tables, transactions, self.blocking,
                                other_work=self._work_before_pack,
                                pruning=lambda: self.pruning, standbys=self.standby_waits,
-                               lagging=lagging, notes=master.notes)
+                               notes=master.notes)
         self.pruning = Pruning(node, members, tables, transactions, self.holds, self.packing,
                                on_over=self._pruned)
         self.turns: Turns = Turns(tables, self.packing)
@@ -177,7 +172,9 @@ class Serving:
             MaintenanceWindows(node, tables, master.notes),
             Replacing(node, members, tables, storages, announcements, self.last_copies,
                       self.checking.read),
-            self.reachability.bars, self.bypass_times, self.replication.settle)
+            self.reachability.bars, self.bypass_times, master.floor, self.replication.settle)
+        self.more_copies = MoreCopies(node, members, tables, storages, master.notes, master.floor,
+                                      self.kept_cells, self.rebuilding.room, master.adds_copies)
         self.continuous_check = ContinuousCheck(
             node, members, tables, transactions, master.notes, self.turns, self.findings,
             self.checking, master.amounts.fill_chunk)
@@ -271,6 +268,7 @@ class Serving:
 
     def reconsider_policies(self) -> None:
         self.switching.advance()
+        self.more_copies.table_changed()
         for part in self.policies:
             if not self._term.is_over:
                 part.table_changed()
@@ -293,6 +291,9 @@ class Serving:
     def _conclude(self, ended: list[Finishing]) -> None:
         """Acknowledge or fail the transactions that have ended."""
         for transaction in ended:
+            if not self._term.is_over and self._is_on_one_disk(transaction):
+                # A recovery keeps it, and its client learns that once there is a second copy.
+                self._master.begin_again('a commit has lost its second copy', self._master.stand)
             if not self._term.is_over:       # otherwise one of them has led to a recovery
                 if transaction.refusal is None:
                     self._master.acknowledged.add(transaction.rows, transaction.tid)
@@ -302,6 +303,10 @@ class Serving:
             self.packing.advance()
         if self._master.phase == ClusterState.STOPPING:
             self._master.stopping.progress()
+
+    def _is_on_one_disk(self, transaction: Finishing) -> bool:
+        """Return whether the floor was reached while the storages were locking it."""
+        return not self._master.floor.below.isdisjoint(transaction.rows)
 
     def give_up(self) -> None:
         """End the term, and have the parts release what they hold or owe."""

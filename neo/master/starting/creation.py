@@ -4,6 +4,7 @@ from collections.abc import Callable
 from typing import Any
 
 from ...cluster.balancing import balance
+from ...cluster.balancing.topology import default_replicas
 from ...cluster.nodes.node import Node
 from ...cluster.placement import Placement
 from ...cluster.table.cluster_version import PREVIOUS
@@ -24,17 +25,26 @@ AUTOSTART = 'autostart'         # timer
 class Creation:
     """Creates a cluster with `placement` and `replicas`: automatically once `autostart` storages
     are connected, or on an operator's command if that is None.  `needs_run` means that the
-    operator has asked for `--placement runs` explicitly."""
+    operator has asked for `--placement runs` explicitly.  If `replicas` is None, it depends on the
+    number of machines."""
 
     def __init__(self, node: Node, status: Status, cluster: Cluster, members: Members,
-                 orders: StartRequests, placement: Placement, needs_run: bool, replicas: int,
-                 autostart: int | None, policies: Policies, version: int, notes: Notes) -> None:
+                 orders: StartRequests, placement: Placement, needs_run: bool,
+                 replicas: int | None, autostart: int | None, policies: Policies, version: int,
+                 notes: Notes) -> None:
         self._node, self._status, self._cluster = node, status, cluster
         self._members, self._orders = members, orders
         self._placement, self._needs_run, self._version = placement, needs_run, version
-        self.replicas, self._autostart, self._policies = replicas, autostart, policies
+        self._replicas, self._autostart, self._policies = replicas, autostart, policies
         self._notes = notes
         self._is_delayed = False
+
+    @property
+    def replicas(self) -> int:
+        """Return the number of replicas of a cluster that is created now."""
+        if self._replicas is not None:
+            return self._replicas
+        return default_replicas(peer.data.topology for peer in self._members.storages.values())
 
     @property
     def storages_needed(self) -> int:

@@ -12,7 +12,7 @@ from ...client.exception import BrokenData, NEOStorageError
 from ...cluster.ids import tid_text
 from ...cluster.table.incomplete import ACCEPT
 from ...commands.base.connection import Connection
-from ...commands.base.losses import COUNTED, bypassed_copy, unsaved_commits
+from ...commands.base.losses import COUNTED, unsaved_commits
 from ...commands.truncate import Removal
 from ...copying.backup.source import BackupSource
 from ...copying.backup.verification import Size, Verification
@@ -265,8 +265,6 @@ class InPlaceTarget(ClusterTarget):
             lines.append('the present data is backed up, so this can be undone')
         elif unsaved := unsaved_commits(self._description, point.tid):
             lines.append(unsaved)
-        if bypassed := bypassed_copy(self._description):
-            lines.append(bypassed)
         return lines
 
     def removal(self, point: Point) -> str:

@@ -32,4 +32,4 @@ def why_not_up_to_date(node: 'Storage') -> str | None:
             behind, behind + len(node.readable))
     if not node.readable:       # it may stand in for a lost one, whose copies are still missing
         return 'this storage has no partitions: see `neoctl print summary`'
-    return None
+    return node.why_commits_wait() or None

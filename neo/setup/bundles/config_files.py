@@ -35,7 +35,6 @@ NODE = {
 state = %(data)s/master.state
 # These apply only when the cluster is created.
 autostart = %(autostart)d
-replicas = %(replicas)d
 partitions = %(partitions)d
 """,
     STORAGE: """\
@@ -103,7 +102,7 @@ def neo_conf(layout: Layout, host: str, other: Site | None) -> str:
     values = {
         'host': host, 'name': layout.name, 'masters': layout.addresses(MASTER),
         'tls': _keys(tls_paths(ETC, 'node')), 'data': layout.data_directory,
-        'autostart': len(layout.hosts), 'replicas': len(layout.hosts) > 1,
+        'autostart': len(layout.hosts),
         'partitions': max(100, 10 * len(layout.hosts)), 'page': layout.port_of(PAGE),
         'backup': 'backup-max-age = 26h\n' if layout.backup else '',
         'upstream': _upstream(layout, other.layout) if other else ''}

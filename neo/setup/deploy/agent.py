@@ -10,7 +10,7 @@ import signal
 import sys
 import time
 from base64 import b64decode, b64encode
-from contextlib import closing, redirect_stdout, suppress
+from contextlib import redirect_stdout, suppress
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -81,7 +81,6 @@ class Agent:
 
     def __init__(self, scratch: str) -> None:
         self._scratch = scratch
-        self._is_applying = False
 
     def facts(self) -> dict[str, Any]:
         """Return what is installed: the record, the CA, and the version and digest of releases."""
@@ -161,19 +160,6 @@ class Agent:
 
     def apply(self, pause: str | None) -> str | None:
         """Return the obstacle, or else carry out a new plan: much time may have passed."""
-        self._is_applying = True
-        why = self._apply(pause)
-        if why is None:
-            self.close()
-        return why
-
-    def close(self) -> None:
-        """End the wait for a restart, whether or not that has taken place."""
-        if self._is_applying:
-            self._is_applying = False
-            self._machine.bypasses.resume()
-
-    def _apply(self, pause: str | None) -> str | None:
         if why := self._machine.obstacle(pause):
             return why
         self._machine = self._planned()
@@ -220,8 +206,7 @@ def main() -> None:
     try:
         with redirect_stdout(_Output()), changing_machine() as scratch:  # type: ignore[type-var]
             _send(result=None)
-            with closing(Agent(scratch)) as agent:
-                _serve(agent)
+            _serve(Agent(scratch))
     except (UsageError, NoAnswer, *ProtectionError) as error:
         _send(error=str(error))
     except OSError as error:

@@ -3,7 +3,7 @@ import time
 from base64 import b64encode
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
 from typing import Any, Protocol
@@ -198,14 +198,8 @@ class Rollout:
             obstacle: str | None = machine.ask('apply', pause)
             return obstacle
 
-        try:
-            restarts.wait(attempt, self._options.timeout or STOP_TIMEOUT, machine.say,
-                          machine.host + ': ')
-        except UsageError:
-            # The agent would also do this as it exits, but nobody would read its messages then.
-            with suppress(UsageError):
-                machine.ask('close')
-            raise
+        restarts.wait(attempt, self._options.timeout or STOP_TIMEOUT, machine.say,
+                      machine.host + ': ')
 
     def _probe_backup(self) -> None:
         """This comes last, so that an outage of the store holds up no other change."""

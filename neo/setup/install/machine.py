@@ -26,7 +26,6 @@ from ..changes import (Changes, check_identity, identity, is_owner, is_renamed, 
 from ..grammar import OUT
 from ..own_machine import RECORD
 from . import bucket_backup, checks, half_loaded, release_switch, restarts, revocations
-from .bypasses import Bypasses
 from .checks import USER
 from .configuration import Configuration, options_of
 from .earlier_backup import BackupSearch
@@ -83,7 +82,6 @@ class Machine:
         self._check_leftovers()
         self._manager = service_manager()
         self._peers = Peers(bundle, tls_paths(ETC, 'node'), scratch)
-        self.bypasses = Bypasses(self._peers.admins(), self._peers.certificates, scratch)
         # In the order of stopping.  An operator may have added storages.
         further = self._manager.further_storages()
         self._services = [*self._nodes[:-1], *further, ADMIN, *(JOBS if self._has_backup else ())]
@@ -392,13 +390,7 @@ class Machine:
         if found is None or not restarts.serves(found):
             return restarts.missing(found, [])
         others = [name for name in self.restarted if name != MASTER]
-        return self._why_nodes_stay(found, self._members(others, found), may_pause=False)
-
-    def _why_nodes_stay(self, found: restarts.Description, nodes: list[NodeInfo],
-                        may_pause: bool) -> str | None:
-        if why := self.bypasses.prepare_stop(found, nodes, may_pause):
-            return why
-        return restarts.obstacle(found, nodes, may_pause)
+        return restarts.obstacle(found, self._members(others, found), may_pause=False)
 
     def _switch(self, new: Programs) -> None:
         self._manager.stop(self._stopped)
@@ -440,7 +432,7 @@ class Machine:
             is_harmless = pause == restarts.NOT_SERVING or not self._stops_nodes
             return None if is_harmless else restarts.missing(description, [])
         self._away = self._members(self.restarted, description)
-        return self._why_nodes_stay(description, self._away, pause is not None)
+        return restarts.obstacle(description, self._away, pause is not None)
 
     # -- carrying it out ------------------------------------------------------------------------
     def preparation(self) -> str | None:
@@ -584,12 +576,8 @@ def install(bundle: Bundle, mode: Mode, options: Flags, scratch: str) -> None:
         machine.changes.apply(dry_run=True)
         return
     machine.prepare()
-    try:
-        restarts.wait(
-            lambda: machine.obstacle(pause) or Machine(bundle, mode, scratch).apply(pause),
-            mode.timeout or STOP_TIMEOUT, print)
-    finally:
-        machine.bypasses.resume()
+    restarts.wait(lambda: machine.obstacle(pause) or Machine(bundle, mode, scratch).apply(pause),
+                  mode.timeout or STOP_TIMEOUT, print)
     assert bundle.host is not None
     print('running on %s: %s' % (bundle.host, ', '.join(bundle.layout.nodes(bundle.host))),
           flush=True)

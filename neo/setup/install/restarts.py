@@ -9,6 +9,7 @@ from typing import Any
 
 from ...cluster.monitoring import health
 from ...cluster.monitoring.may_stop import why_not_stop
+from ...cluster.table.floor import copies_needed
 from ...cluster.table.partition_table import PartitionTable
 from ...configuration.advertising import address_of
 from ...configuration.conf_syntax import UsageError
@@ -95,6 +96,9 @@ def pauses(description: Description, nodes: list[NodeInfo]) -> dict[int, str]:
     found: dict[int, str] = {}
     if any(cells.keys() <= ids for cells in table.rows):
         found[NodeKind.STORAGE] = 'some data is on no other machine'
+    elif any(len(cells.keys() - ids) < needed
+             for cells, needed in zip(table.rows, copies_needed(table, description.floor))):
+        found[NodeKind.STORAGE] = 'some data has only one copy on other machines'
     masters = [node for node in description.nodes if node.kind == NodeKind.MASTER]
     if len(masters) < MASTERS and any(node.kind == NodeKind.MASTER for node in nodes):
         found[NodeKind.MASTER] = 'the cluster has fewer than three masters'
@@ -105,6 +109,9 @@ def obstacle(description: Description, nodes: list[NodeInfo], may_pause: bool) -
     """Return why these nodes cannot stop together now, or None."""
     accepted = pauses(description, nodes) if may_pause else {}
     remaining = copy(description)
+    if health.bypassed(description):
+        # The stop ends the bypass, and commits wait until that storage has caught up.
+        remaining.floor = None
     # The primary comes last: those that remain must be able to elect its successor.
     for node in sorted(nodes, key=lambda node: node.id == description.primary):
         if node.kind not in accepted:

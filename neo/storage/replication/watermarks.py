@@ -179,12 +179,8 @@ class Cells:
         acknowledged.  The committed table must be known here."""
         tid = min([acknowledged, *self.complete.values()])
         if tid > self._recorded_tid():
-            engine = self._node.engine
-            was_changed = engine.changed
             self._confirmed = self._state.history, tid
-            engine.put(CONFIRMED, self._confirmed)
-            if not was_changed:         # otherwise a commit is due already, perhaps a larger one
-                self._node.lazily()
+            self._node.engine.put(CONFIRMED, self._confirmed)
 
     def confirmed(self) -> int:
         """Return the tid up to which a forced start can use every partition."""

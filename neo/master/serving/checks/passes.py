@@ -1,12 +1,10 @@
 """The passes of the continuous check, as they are kept in the primary's notes."""
-from collections.abc import Collection
 from dataclasses import dataclass, field
 
 from ....cluster.formatting import rows_text
+from ....cluster.notes.bitmaps import bitmap, members
 from ....cluster.notes.declared import CheckPass
 from ....protocol.types import MAX_ID, MAX_TID, RecordPosition
-
-BITS = 62                       # partitions in one number of a note
 
 
 @dataclass
@@ -26,7 +24,7 @@ class Pass:
     def record(self, partitions: int) -> CheckPass:
         bitmaps = []
         for subset in self.repaired, self.unrepaired, self.incomplete:
-            bitmaps += _bitmap(subset, partitions)
+            bitmaps += bitmap(subset, partitions)
         return CheckPass(began=self.began, last=self.last, ended=self.ended, metadata=self.metadata,
                          tid=min(self.position.tid, MAX_ID),
                          oid=min(self.position.place[1] + 1, MAX_ID),
@@ -36,13 +34,12 @@ class Pass:
     @classmethod
     def of(cls, noted: CheckPass | None, partitions: int) -> 'Pass | None':
         """Return the pass in a note, or None if the note is missing or makes no sense."""
-        width = len(_bitmap((), partitions))
+        width = len(bitmap((), partitions))
         if noted is None or len(noted.bitmaps) != 3 * width:
             return None
         if not noted.tid <= noted.last + 1 <= MAX_TID or noted.metadata and noted.oid:
             return None
-        sets = [{partition for partition in range(partitions)
-                 if noted.bitmaps[start + partition // BITS] >> partition % BITS & 1}
+        sets = [members(noted.bitmaps[start:start + width], partitions)
                 for start in range(0, len(noted.bitmaps), width)]
         position = RecordPosition(noted.tid, noted.oid - 1 if noted.oid else None)
         return cls(noted.began, noted.last, noted.ended, noted.metadata, position, noted.read,
@@ -55,10 +52,3 @@ class Pass:
             ('damage in %s could not be repaired', self.unrepaired),
             ('not all copies of %s could be read', self.incomplete)) if subset]
         ) or 'no damage was found'
-
-
-def _bitmap(subset: Collection[int], partitions: int) -> list[int]:
-    numbers = [0] * -(-partitions // BITS)
-    for partition in subset:
-        numbers[partition // BITS] |= 1 << partition % BITS
-    return numbers

@@ -108,9 +108,13 @@ def finish(master: MasterWithServing, peer: Peer, packet: Finish, request_id: in
         highest = max(highest, highest_chunk(packet))
     tables.check_routing(packet.table, peer.data.taken)
     written, touched = rows(packet, table.placement)
+    if not master.floor.waiting.isdisjoint(written):
+        # Its vote is a promise, so it keeps its locks until the table with a second copy.
+        transactions.park(peer, packet, request_id)
+        return
     storages, missing = votes(master.members, master.storages, tables, packet, touched)
     if missing:
-        outdating.do_without(master, master.members, tables, packet, missing)
+        outdating.do_without(master, master.members, tables, master.floor, packet, missing)
         transactions.park(peer, packet, request_id)
         return
     previous = transactions.last
@@ -172,4 +176,7 @@ def what_became_of(master: MasterWithServing, peer: Peer, packet: WhatBecameOf,
             if client.data.identity != peer.data.identity:
                 raise Refused(ErrorCode.REFUSED, 'transaction %#x belongs to another client' % ttid)
             del client.data.ttids[slot]
+    if master.floor.below:
+        # One disk decides whether it was committed, and the other copy may have the opposite.
+        raise Refused(ErrorCode.NOT_READY, 'the outcome waits for a second copy')
     outcomes.ask_storages(ttid, peer, request_id)

@@ -46,15 +46,10 @@ def set_maintenance(master: MasterWithServing, peer: Peer, packet: SetMaintenanc
             raise refused('at most %d nodes can be in maintenance', MAX_NODES)
         text = '%s in maintenance for %s, until %s: no rebuild and no alerts' % (
             _are(ids), period_words(packet.seconds), utc(master.system_time() + packet.seconds))
-        if ended := master.serving.planned_stops.bypassed_beside(ids):
+        if bypassed := sorted(master.announcements.bypassed - ids, key=node_order):
             last = max(ids, key=lambda id: (id[0], node_order(id)))     # a storage, if there is one
-            text += ('. The bypass of %s ends, so commits will be slower. Wait until `neoctl'
-                     ' may-stop %s` succeeds' % (', '.join(ended), last))
-        elif lasting := master.serving.planned_stops.leaving_one_copy(ids):
-            text += ('. %s still bypassed, so the stop leaves some partitions one readable copy. If'
-                     ' that fails, the site waits for it. To keep the slow copy at the cost of'
-                     ' speed, let it catch up before the stop: `neoctl set bypass-slow false`'
-                     % _are(lasting))
+            text += ('. If this needs %s, its bypass ends, and commits will be slower. Wait until'
+                     ' `neoctl may-stop %s` succeeds' % (', '.join(bypassed), last))
     elif ids & announced:
         text = '%s no longer in maintenance' % _are(ids & announced)
     else:

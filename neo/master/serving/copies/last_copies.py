@@ -4,7 +4,6 @@
                 that this cell lacks them too
     compared    the operator has named this cell as the one that is right
     unverified  it was not compared with the remaining copies, which may have lost a record
-    set aside   it is bypassed, and the only other copy until a new one is readable
 """
 from collections.abc import Callable, Collection, Iterable
 from typing import Any
@@ -76,8 +75,6 @@ class LastCopies:
                         unread.append(partition)
                 elif any(there[id] in READABLE for id in uncompared):
                     unread.append(partition)
-                if len(table.readable[partition]) <= table.replicas:
-                    needed.update(self._set_aside())
                 stay = {id: state for id, state in stay.items() if id in needed}
             if stay:
                 found[partition] = stay
@@ -125,7 +122,7 @@ class LastCopies:
             id, rows_text(partitions)) for id, partitions in stay.items()])
 
     def awaited(self) -> list[str]:
-        """Return the bypassed storages that would catch up if another one had to stop."""
+        """Return the bypassed storages that would catch up if another one were drained."""
         return [id for id in self._set_aside() if id in self._members.storages]
 
     def only_on(self, id: str) -> list[int]:
@@ -143,9 +140,6 @@ class LastCopies:
 
     def _advice(self, id: str, partitions: Collection[int]) -> str:
         table = self._tables.newest
-        if any(other in table.rows[partition] for other in self.awaited()
-               for partition in partitions):
-            return 'To let the bypassed storage catch up, run `neoctl maintenance %s`' % id
         others = self._storages.takers({*table.leaving, id}).keys()
         if all(table.rows[partition].keys() & others for partition in partitions):
             return 'Other storages are replicating them: neoctl print summary'

@@ -2,7 +2,7 @@
 
     away       a storage is disconnected, or cannot catch up because it is full, unreachable or
                bypassed; bypasses add up (bypass_times.py)
-    lost       it has been away for that long, and is not in maintenance
+    lost       it has been away for that long, or commits wait for it, and it is not in maintenance
     rebuild    an empty storage takes its place (replacing.py), or others get stand-ins
     release    stand-ins that are no longer needed go like any surplus copy (kept_cells.py)
 
@@ -19,10 +19,12 @@ from ....cluster.durations import period_words
 from ....cluster.formatting import rows_text
 from ....cluster.nodes.node import Node, Peer
 from ....cluster.notes.declared import ABSENCES
+from ....cluster.table.floor import missing_storages
 from ....cluster.table.partition_table import PartitionTable
 from ....cluster.table.policies import POLICIES, REBUILD_AFTER
 from ....protocol.limits import SPACE_BACK
 from ....protocol.types import ClusterState, PolicyStatus
+from ...floor import FloorKeeper
 from ...members import Members
 from ...notes import Notes
 from ...storages import Storages
@@ -50,11 +52,12 @@ class Rebuilding:
                  notes: Notes, kept_cells: KeptCells, departures: Departures,
                  maintenance: MaintenanceWindows, replacing: Replacing,
                  is_barred: Callable[[Peer], bool], bypass_times: BypassTimes,
-                 settle: Callable[[], None]) -> None:
+                 floor: FloorKeeper, settle: Callable[[], None]) -> None:
         self._node, self._members, self._tables, self._storages = node, members, tables, storages
         self._kept_cells, self._departures = kept_cells, departures
         self._maintenance, self._replacing = maintenance, replacing
         self._is_barred, self._bypass_times, self._settle = is_barred, bypass_times, settle
+        self._floor = floor
         self._watches = Stopwatches(node, notes, ABSENCES)
         self._outlook: tuple[float, Outlook] | None = None      # and when it was made
         self._problem = ''              # the last one that was logged
@@ -111,19 +114,26 @@ class Rebuilding:
 
     def _absences(self) -> dict[str, Absence]:
         period, maintained, found = self._period, self._maintenance.left(), {}
+        awaited = missing_storages(self._tables.in_force, self._floor.current)
         for id in self._members_in_use():
             why = self._hindrance(id)
             if why and period is not None:
                 seconds = self._watches.read(int(id[1:]))
                 if id in self._bypass_times.set_aside():
                     seconds = max(seconds, self._bypass_times.total(id))
-                found[id] = Absence(why, seconds, max(0.0, period - seconds, maintained.get(id, 0)),
+                due = period - seconds
+                if id in awaited and why != BYPASSED:   # which catches up sooner than a new copy
+                    due = 0.0
+                found[id] = Absence(why, seconds, max(0.0, due, maintained.get(id, 0)),
                                     id in maintained)
         return found
 
     def _is_most_away(self) -> bool:
         """Return whether this looks like an outage of the network or of a zone.  A machine that
-        is back with an empty disk is not part of one."""
+        is back with an empty disk is not part of one.  Commits that wait for a copy cannot wait for
+        the end of an outage."""
+        if self._floor.below:
+            return False
         ids = self._members_in_use()
         present = self._members.storages
         away = {id for id in ids if id not in present or present[id].data.unreachable}
@@ -140,7 +150,7 @@ class Rebuilding:
         return (peer is not None and self._storages.has_room(id) and not self._is_barred(peer)
                 and peer.data.disk is None)
 
-    def _room(self, table: PartitionTable, ids: Collection[str]) -> dict[str, float]:
+    def room(self, table: PartitionTable, ids: Collection[str]) -> dict[str, float]:
         """Estimate how many more partitions fit on each of these connected storages."""
         present = self._members.storages
         cells = {id: len(table.rows_of(id)) for id in present}
@@ -168,13 +178,13 @@ class Rebuilding:
         # Those that are short of space get no room, and so count as the reason for a missing copy.
         ids = [id for id in self._storages.staying(excluded)
                if self._is_usable(id) or id in present and present[id].data.disk]
-        return rebuilds.plan(table, lost, self._machines(), self._room(table, ids))
+        return rebuilds.plan(table, lost, self._machines(), self.room(table, ids))
 
     def _newcomers(self, table: PartitionTable) -> dict[str, str]:
         """Return {absent storage: the one that matches it and has room for its partitions}."""
         matches = {old: new for old, new in self._replacing.matches().items()
                    if self._is_usable(new)}
-        room = self._room(table, matches.values()) if matches else {}
+        room = self.room(table, matches.values()) if matches else {}
         return {old: new for old, new in matches.items() if room[new] >= len(table.rows_of(old))}
 
     def _look_ahead(self) -> Outlook:
@@ -224,6 +234,8 @@ class Rebuilding:
         lost = [id for id, absence in absences.items()
                 if not absence.due and not absence.in_maintenance]
         reason = 'rebuild-after is ' + period_words(period)
+        if self._floor.below:
+            reason = 'commits wait for a second copy'
         if self._adopt(table):
             return
         may_rebuild = lost and not self._is_most_away()

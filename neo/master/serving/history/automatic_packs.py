@@ -101,7 +101,7 @@ class AutomaticPacks:
             else cadence.shortest), self._tick)
         self._settled, self._seen = self._seen, self._transactions.last_told
         self._limited.warn(kept)
-        wanted = min(self.wanted(kept), self._settled, self._lagging.confirmed())
+        wanted = min(self.wanted(kept), self._settled)
         packed = self._tables.in_force.packed
         if wanted <= packed:
             self._held_by(None)

@@ -133,7 +133,7 @@ class Collecting:
         is_new = collected > Facts.of_table(self._tables.newest).whole_from
         holder = ''
         if is_new:
-            holder = self._standbys.lacking(collected) or self._lagging.unconfirmed(collected)
+            holder = self._standbys.lacking(collected) or self._lagging.absent_below(collected)
         wait = holder and 'waiting for %s to copy the deletions' % holder
         if self._run is not None:
             self._run.heard, self._run.wait = self._node.now, wait

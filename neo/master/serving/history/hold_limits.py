@@ -126,16 +126,7 @@ class LimitedHolds:
         if self._snapshots and self._holds.now() - self._stopped_at > endless:
             return ('clients have prevented every pack for more than %s: end the one that `neoctl'
                     ' print summary` names, %s' % (duration(endless), remedy))
-        for hold in self._lagging.holds(kept):
-            if not hold.limit and self._has_stopped_packs(hold, kept):
-                return ('%s keeps packs from removing history, so the disks may fill up: repair or'
-                        ' drop it, %s' % (hold.holder, remedy))
         return self.expiry_warning(kept)
-
-    def _has_stopped_packs(self, hold: Hold, kept: int) -> bool:
-        packed = self._tables.in_force.packed
-        is_overdue = self._holds.now() - time_of(max(packed, hold.tid)) > kept + NOTICE
-        return bool(packed and hold.tid <= packed and is_overdue)
 
     def expiry_warning(self, kept: int) -> str:
         expiring = self._expiring([*self._limited(kept), *self._snapshots])

@@ -27,7 +27,6 @@ from ...past_cells import BEFORE_ALL
 from ...tables import Tables
 from ..commit.blocking_clients import BlockingClients
 from ..commit.tids import Transactions
-from .lagging_copies import LaggingCopies
 from .standby_waits import StandbyWaits
 
 DONE = 1000                     # thousandths
@@ -55,9 +54,8 @@ class Packing:
 
     def __init__(self, node: Node, members: Members, tables: Tables, transactions: Transactions,
                  blocking: BlockingClients, other_work: Callable[[], str],
-                 pruning: Callable[[], Pruner], standbys: StandbyWaits, lagging: LaggingCopies,
-                 notes: Notes) -> None:
-        self._standbys, self._lagging, self._notes = standbys, lagging, notes
+                 pruning: Callable[[], Pruner], standbys: StandbyWaits, notes: Notes) -> None:
+        self._standbys, self._notes = standbys, notes
         self._node, self._members, self._tables = node, members, tables
         self._transactions, self._blocking = transactions, blocking
         self._other_work, self._pruning = other_work, pruning
@@ -81,7 +79,6 @@ class Packing:
         # The previous primary may have started one.
         self._is_automatic = table.policies.keep_history is not None
         self._logged: Pack | None = None        # the last pack whose end was logged
-        self._overtaken: Pack | None = None     # the first one that waits for a bypassed copy
         self._claimed_until = 0.0       # no automatic pack starts before then
 
     def _noted_collection(self) -> int:
@@ -205,16 +202,12 @@ class Packing:
         elif work := self._other_work():
             self.awaited = work
             self._node.set_timer(PACK, self._node.now + limits.FILL_STUCK)
-        elif storage := self._awaited_bypassed():
-            self.awaited = storage + ' to copy that history'
-            self._node.set_timer(PACK, self._node.now + limits.WATCH_INTERVAL)
-            self._run_overtaken()
         elif self.awaits_standby():
             self.awaited = 'a standby to copy that history'
             self._node.set_timer(PACK, self._node.now + STANDBY_POLL)
             self._tell(PackAdvanced(0, 0, awaits_standby=True))
         else:
-            self._due, self._upto, self._overtaken = False, None, None
+            self._due, self._upto = False, None
             self.awaited = ''
             self._standbys.pack_started()
             self._prunes = False
@@ -228,27 +221,6 @@ class Packing:
             if self.taken_by(peer) < self._since:
                 return 'an open transaction of ' + self._members.describe(peer.id)
         return 'commits to finish'
-
-    def _awaited_bypassed(self) -> str:
-        """Describe a bypassed copy that the pack would pass, as one of an upstream cluster may, or
-        return ''.  The pack proceeds if a command is waiting for it."""
-        if self._node.now < self._claimed_until:
-            return ''
-        if any(peer.data.name != WORKER for peer, _ in self._orders):
-            return ''
-        return self._lagging.set_aside_below(max(self._packed, self._collected))
-
-    def _run_overtaken(self) -> None:
-        """Run an earlier pack of the upstream once the bypassed copy has reached it.  If packs are
-        frequent, the copy never reaches the latest."""
-        table = self._tables.newest
-        if self._overtaken is None:
-            self._overtaken = Pack(self._packed, 0, max(self._collected, table.last_pack.collected))
-        pack = self._overtaken
-        if not self._lagging.set_aside_below(max(pack.tid, pack.collected)):
-            self._overtaken = None
-            self._tables.write(table.next(
-                last_pack=pack._replace(last=self._transactions.last_told)))
 
     def awaits_standby(self) -> bool:
         return self._due and self._standbys.delays_pack(self._packed)

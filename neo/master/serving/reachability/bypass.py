@@ -13,12 +13,10 @@ from ....cluster.nodes.node import Node, Peer
 from ...announcements import Announcements
 from ...members import Members
 from ...tables import Tables
-from ..copies.positions import Positions
 from .bypass_times import BypassTimes
 from .delay_probes import DelayProbes
 from .delays import HEALTHY, Cause
 from .exclusions import Exclusions
-from .planned_stops import PlannedStops
 from .slow_primary import SlowPrimary
 from .slow_storages import IN_DOUBT, SlowStorages
 from .slowness import Slowness, problems_of
@@ -32,12 +30,11 @@ class Bypass:
 
     def __init__(self, node: Node, members: Members, tables: Tables, announcements: Announcements,
                  probes: DelayProbes, exclusions: Exclusions, storages: SlowStorages,
-                 primary: SlowPrimary, times: BypassTimes, stops: PlannedStops,
-                 positions: Positions, may_act: Callable[[], bool]) -> None:
+                 primary: SlowPrimary, times: BypassTimes, may_act: Callable[[], bool]) -> None:
         self._node, self._members, self._tables = node, members, tables
         self._announcements, self._probes, self._exclusions = announcements, probes, exclusions
         self._storages, self._primary, self._may_act = storages, primary, may_act
-        self._times, self._stops, self._positions = times, stops, positions
+        self._times = times
         self._obstacle = ''             # why the slow storages are not bypassed
         self._announced: dict[str, tuple[Slowness, float]] = {}     # by node id, with the time
         if probes.is_enabled():
@@ -46,7 +43,6 @@ class Bypass:
             probes.of(id).presume_slow(node.now)
         probes.bypassed = announcements.bypassed = frozenset(exclusions.bypassed())
         probes.spared = self._spared()
-        positions.may_bypass = probes.is_enabled() and storages.is_allowed()
         probes.begin()
 
     @property
@@ -72,7 +68,6 @@ class Bypass:
     def review(self) -> None:
         if not self.is_enabled:
             return
-        is_allowed = self._storages.is_allowed()
         self._probes.spared = self._spared()
         self._storages.note_usual_delays()
         machines = self._machines()
@@ -83,8 +78,6 @@ class Bypass:
         # The notes leave before the table that outdates the newcomers, and are synced with it.
         self.exclusions_changed()
         self._times.advance(self._exclusions.bypassed(), self._storages.stalling())
-        self._stops.warn_storages(self._storages.suspects() if is_allowed else ())
-        self._positions.poll(self._times.set_aside(), is_allowed)
         self._announcements.set_awaited(self._awaited())
         self._report(machines)
         # Last, because a handover or the loss of a storage may end the term.
@@ -181,8 +174,7 @@ class Bypass:
         exclusion = self._exclusions.held(id)
         found = Slowness(losses=delays.losses() if delays.is_flapping(now) else 0)
         if exclusion is not None and exclusion.is_bypass:
-            found = found._replace(bypassed_for=exclusion.quiet, aside=self._times.total(id),
-                                   behind=self._positions.seconds_behind(id))
+            found = found._replace(bypassed_for=exclusion.quiet, aside=self._times.total(id))
         if not delays.stalls(now) or not delays.recent:     # or only the last primary has seen it
             return found
         cause = delays.cause(now)
@@ -196,8 +188,7 @@ class Bypass:
         node = self._node
         before, when = self._announced.get(id, (HEALTHY_NODE, 0.0))
         is_news = slowness.differs_from(before)
-        has_reported = before.behind is None and slowness.behind is not None
-        is_outdated = has_reported or slowness.consequence != before.consequence or (
+        is_outdated = slowness.consequence != before.consequence or (
             slowness != before and node.now - when >= REFRESH)
         if not (is_news or is_outdated):
             return

@@ -1,8 +1,8 @@
 """Packet handlers for reports of clients that cannot reach a node."""
 from ....cluster.nodes.node import Peer, handles
-from ....protocol.packets import (CannotReach, ClientRedirected, MeasureDelay, PrepareStop,
-                                  SetBypassSlow, StorageStops)
-from ....protocol.types import ClusterState, NodeKind, as_reason
+from ....protocol.packets import (CannotReach, ClientRedirected, MeasureDelay, SetBypassSlow,
+                                  StorageStops)
+from ....protocol.types import ClusterState, NodeKind
 from ...announcements import ordered
 from ..parts import MasterWithServing
 from .slow_storages import set_bypasses_slow
@@ -32,21 +32,6 @@ def measure_delay(master: MasterWithServing, peer: Peer, packet: MeasureDelay,
 def storage_stops(master: MasterWithServing, peer: Peer, packet: StorageStops,
                   request_id: int) -> None:
     master.delays.expect_loss(peer)
-    if master.serving is not None:
-        master.serving.planned_stops.stops_now(peer)
-
-
-@handles(PrepareStop, sender=(NodeKind.ADMIN, NodeKind.STORAGE))
-def prepare_stop(master: MasterWithServing, peer: Peer, packet: PrepareStop,
-                 request_id: int) -> None:
-    master.status.check_runs()
-    stops = master.serving.planned_stops
-    if peer.kind == NodeKind.ADMIN:
-        obstacle = stops.prepare(packet.storages)
-        stops.expect_masters_beside(packet.storages)
-    else:
-        obstacle = stops.prepare((peer.id,))
-    master.answer(peer, request_id, PrepareStop.Answer(as_reason(obstacle)))
 
 
 @handles(SetBypassSlow, sender=NodeKind.ADMIN)

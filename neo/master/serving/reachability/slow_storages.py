@@ -5,6 +5,7 @@ from collections.abc import Collection, Mapping
 from ....cluster.nodes.node import Node, Peer
 from ....cluster.nodes.quorum import agree, majority
 from ....cluster.notes.declared import NO_BYPASS, USUAL_DELAYS, Flag, UsualDelay
+from ....cluster.table.floor import FLOOR
 from ....cluster.table.partition_table import PartitionTable
 from ....protocol.limits import PEER_TIMEOUT
 from ....protocol.packets import MeasureDelay
@@ -14,14 +15,15 @@ from ...storages import Storages, is_damaged
 from ...tables import Tables
 from .delay_probes import DelayProbes
 from .delays import HEALTHY, UNUSUAL
-from .planned_stops import PlannedStops
 
 DRIFT = 2                       # factor by which a usual delay changes before it is noted again
 
 TURNED_OFF = 'bypass-slow is false'
 OLDER_RELEASE = 'a master or a storage runs a release before NEO 2.6'
-NO_REPLICA = 'no other storage has all its data'
+FEW_COPIES = 'fewer than two other storages have its data'
 UNHEALTHY_COPIES = 'other copies are missing, damaged or slow too'
+IN_MAINTENANCE = 'the maintenance of another machine needs it'
+DRAINED = 'a drain needs it'
 DISPUTED = 'a check has yet to compare or repair some copies'
 NO_QUORUM = 'too few healthy voters would remain'
 SEVERAL_MACHINES = 'several machines are slow'
@@ -44,10 +46,9 @@ class SlowStorages:
     """Of one term."""
 
     def __init__(self, node: Node, members: Members, tables: Tables, storages: Storages,
-                 notes: Notes, probes: DelayProbes, stops: PlannedStops) -> None:
+                 notes: Notes, probes: DelayProbes) -> None:
         self._node, self._members, self._tables = node, members, tables
         self._storages, self._notes, self._probes = storages, notes, probes
-        self._stops = stops
         # A storage may already be slow when this master meets it.
         self._noted = {id: microseconds / 1e6
                        for id, microseconds in notes.read(USUAL_DELAYS)
@@ -68,13 +69,6 @@ class SlowStorages:
         """Return whether the policy allows a bypass."""
         return bypasses_slow(self._notes)
 
-    def suspects(self) -> list[str]:
-        """Return the storages that are late often enough to be bypassed within seconds."""
-        now = self._node.now
-        return [id for id, delays in self._probes.others.items()
-                if (delays.charge(now) >= HEALTHY / 2 or delays.stalls(now))
-                and id in self._tables.newest.storages()]
-
     def stalling(self) -> list[str]:
         """Return the storages that keep commits waiting, or would if they took part."""
         now = self._node.now
@@ -91,14 +85,24 @@ class SlowStorages:
         healthy = {id for id, peer in self._members.reached().items()
                    if id not in ids and not peer.silent and not self._probes.of(id).stalls(now)
                    and id not in self._members.refused}
+        healthy.add(self._node.id)
         intact = {id for id, peer in self._members.storages.items()
                   if id in healthy and _is_intact(peer)}
-        if why := _why_needed(table, ids, intact):
+        if why := self._why_needed(ids, healthy, intact):
+            return why
+        # A node in maintenance may stop at any moment.
+        maintained = {window.node for window in table.maintenance}
+        if self._why_needed(ids, healthy - maintained, intact - maintained):
+            return IN_MAINTENANCE
+        return ''
+
+    def _why_needed(self, ids: Collection[str], healthy: set[str], intact: set[str]) -> str:
+        """Return why the `healthy` nodes and the `intact` storages are not enough, or ''."""
+        table = self._tables.newest
+        if why := _why_copies_needed(table, ids, intact):
             return why
         voters = [id for id in table.voters() if id not in ids]
-        if not agree(healthy | {self._node.id}, majority(voters)):
-            return NO_QUORUM
-        return self._stops.work_beside(ids)
+        return '' if agree(healthy, majority(voters)) else NO_QUORUM
 
     def why_not_begin(self, ids: Collection[str], machines: Mapping[str, str]) -> str:
         """Return why these storages cannot be bypassed now, or ''.  `machines` is by node id."""
@@ -106,8 +110,6 @@ class SlowStorages:
             return SEVERAL_MACHINES
         if why := self.why_not_continue(ids):
             return why
-        if _lacks_another_copy(self._tables.newest, ids):
-            return UNHEALTHY_COPIES
         probes, now = self._probes, self._node.now
         if not all(probes.of(id).is_unusual() or id in probes.bypassed for id in ids):
             return AS_USUAL
@@ -131,29 +133,17 @@ def _is_intact(storage: Peer) -> bool:
     return not (is_damaged(storage) or is_full or data.unreachable)
 
 
-def _lacks_another_copy(table: PartitionTable, ids: Collection[str]) -> bool:
-    """Return whether a partition of these storages is short of a copy already.  Maintenance is no
-    excuse: whoever stopped that storage was not warned of a bypass that begins later."""
+def _why_copies_needed(table: PartitionTable, ids: Collection[str], intact: set[str]) -> str:
+    """Return '' if each partition of these storages has two other readable, `intact` copies."""
     for cells, readable in zip(table.rows, table.readable):
-        own = cells.keys() & ids
-        if own and len(own.union(readable)) < min(table.replicas + 1, len(cells)):
-            return True
-    return False
-
-
-def _why_needed(table: PartitionTable, ids: Collection[str], intact: Collection[str]) -> str:
-    """Return '' if the copies on these storages are the only ones that would be missing, apart
-    from those in maintenance: PlannedStops decides whether the cluster can do without them."""
-    others = [[id for id in readable if id not in ids] for readable in table.readable]
-    if not table.replicas or not all(others):
-        return NO_REPLICA
-    if table.disputes:
-        return DISPUTED
-    spared = {*ids, *[window.node for window in table.maintenance]}
-    for cells, readable in zip(table.rows, others):
-        staying = [id for id in readable if id not in spared]
-        if len(staying) + len(spared.intersection(cells)) < min(table.replicas + 1, len(cells)):
+        if cells.keys().isdisjoint(ids):
+            continue
+        others = cells.keys() - set(ids)
+        if len(others) < FLOOR:
+            return FEW_COPIES
+        if len(intact.intersection(readable)) < FLOOR:
             return UNHEALTHY_COPIES
-        if not all(id in intact for id in staying or readable):
-            return UNHEALTHY_COPIES
-    return ''
+        # A drain ends only when the other copies of its partitions are readable.
+        if not others.isdisjoint(table.leaving):
+            return DRAINED
+    return DISPUTED if table.disputes else ''

@@ -1,5 +1,4 @@
 """What the operator is told about a slow or flapping node."""
-from math import inf
 from typing import NamedTuple
 
 from ....cluster.formatting import duration
@@ -18,7 +17,6 @@ class Slowness(NamedTuple):
     usual: float | None = None          # seconds that a commit took before
     losses: int = 0                     # of its connection, if it flaps
     bypassed_for: float | None = None   # seconds for which it must be well before it returns
-    behind: float | None = None         # seconds, if it is bypassed; None: unknown
     aside: float = 0.0                  # seconds for which its bypasses have lasted in all
     consequence: str = ''               # a sentence that says why nothing is done about it
 
@@ -40,16 +38,9 @@ def problems_of(slowness: Slowness, machine: str) -> list[Problem]:
 
 def _bypassed(slowness: Slowness, quiet: int) -> Problem:
     problem = BYPASSED.problem(seconds=quiet)
-    figures = {'total_seconds': int(slowness.aside)}
-    lag = 'It has not reported yet how far it is behind'
-    if slowness.behind == inf:
-        lag = 'It cannot replace a lost copy until it has replicated up to the last pack'
-    elif slowness.behind is not None:
-        figures['behind_seconds'] = int(slowness.behind)
-        lag = 'It is %s behind: those commits have one copy fewer' % duration(int(slowness.behind))
-    text = '%s. %s. Total time bypassed: %s' % (problem.text, lag, duration(int(slowness.aside)))
-    more = [Figure(name, None, value) for name, value in figures.items()]
-    return problem._replace(text=text, figures=(*problem.figures, *more))
+    aside = int(slowness.aside)
+    return problem._replace(text='%s. Total time bypassed: %s' % (problem.text, duration(aside)),
+                            figures=(*problem.figures, Figure('total_seconds', None, aside)))
 
 
 def _slow(slowness: Slowness, machine: str) -> Problem:

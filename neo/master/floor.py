@@ -1,0 +1,54 @@
+"""The primary's part in the floor of two copies (docs/design/floor.md)."""
+import logging
+
+from ..cluster.nodes.node import Node
+from ..cluster.notes.declared import LIFTED_FLOOR
+from ..cluster.table.floor import (below_floor, floor_of, has_floor, note_of, waiting_partitions,
+                                   waiting_text)
+from ..cluster.table.partition_table import PartitionTable
+from ..protocol.types import Floor
+from .notes import Notes
+from .status import SERVING
+from .tables import Tables
+
+
+class FloorKeeper:
+    """Its attributes describe the committed table."""
+
+    def __init__(self, node: Node, tables: Tables, notes: Notes) -> None:
+        self._node = node
+        self._tables = tables
+        self._notes = notes
+        self.current: Floor | None = None
+        self.below: frozenset[int] = frozenset()        # partitions with one readable copy
+        self.waiting: frozenset[int] = frozenset()      # those whose commits wait
+
+    def table_committed(self) -> None:
+        """Call this for every table, also in a recovery: its first one may have three copies."""
+        table = self._tables.in_force
+        floor = floor_of(table, self._notes.first(LIFTED_FLOOR))
+        below = frozenset(below_floor(table, floor))
+        if floor is not None:
+            self._notes.put(LIFTED_FLOOR, *note_of(table, floor.lifted))
+            # A recovery may keep a transaction that is on one disk.  No commit may build on it.
+            is_recovering = self._node.phase not in SERVING
+            held_all = self.current is not None and self.current.holds_all
+            floor = floor._replace(holds_all=bool(below) and (is_recovering or held_all))
+        if below and not self.below:
+            self._node.log('%s', waiting_text(table, floor), level=logging.WARNING)
+        elif self.below and not below:
+            self._node.log('commits no longer wait for a second copy')
+        self.current = floor
+        self.below = below
+        self.waiting = waiting_partitions(table, floor)
+
+    def prepare_replicas(self, table: PartitionTable) -> None:
+        """Call this before a table with another number of replicas is sent.  The storages sync the
+        note with it, so a cluster that grows never waits for copies that it has not had."""
+        if has_floor(table) and not has_floor(self._tables.newest):
+            self._notes.put(LIFTED_FLOOR, *note_of(table, range(table.partitions)))
+
+    def allows(self, table: PartitionTable) -> bool:
+        """Return whether this table takes no further partition below the floor."""
+        return set(below_floor(table, self.current)) <= set(
+            below_floor(self._tables.newest, self.current))
