@@ -483,9 +483,11 @@ def unlock(node, peer, packet, request_id):
         if txn.state is not LOCKED:
             raise ProtocolError('Unlock of transaction %#x, which is not locked' % ttid)
         transactions.unlock(txn)
+        node.cells.unlocked(ttid)
         node.lazily()
         serve_clients.tell(node)
     elif transactions.unlock_settled(ttid):
+        node.cells.unlocked(ttid)
         node.lazily()
     # Else it was ended here before a crash of others: everybody is told.
     if node.parked:

@@ -14,8 +14,10 @@ from operator import itemgetter
 from ...cluster.formatting import rows_text
 from ...cluster.ids import tid_text
 from ...cluster.nodes.node import Node, Refused
+from ...cluster.notes.declared import LIFTED_FLOOR, LiftedFloor
 from ...cluster.placement import Placement
 from ...cluster.table.facts import packed_so_far
+from ...cluster.table.floor import floor_of
 from ...cluster.table.partition_table import READABLE, PartitionTable
 from ...cluster.table.timeline_ids import Event
 from ...cluster.table.timelines import as_of_now
@@ -31,6 +33,7 @@ from . import in_doubt
 from .in_doubt import Grant, States
 from .obstacles import waiting_for
 from .start_requests import StartRequests
+from .whole_copies import WholeCopies
 
 Cells = dict[str, CellState]    # id of a storage -> its cell
 Copies = dict[str, int]        # id of a storage -> tid up to which it has everything of a partition
@@ -52,9 +55,13 @@ class Forcing:
         table = self._tables.newest
         return self._acknowledged.in_timeline_of(table, self._tables.history_of(table))
 
+    def _plan(self, states: States) -> Plan:
+        return Plan(self._members, self._tables, states, self._expected(),
+                    self._notes.first(LIFTED_FLOOR))
+
     def answer_dry_run(self, states: States) -> None:
         try:
-            losses = Plan(self._members, self._tables, states, self._expected()).text()
+            losses = self._plan(states).text()
         except Refused as refusal:
             self._orders.refuse_forced(str(refusal))
         else:
@@ -68,7 +75,7 @@ class Forcing:
         node, members, former = self._node, self._members, self._tables.newest
         expected = self._expected()
         try:
-            plan = Plan(members, self._tables, states, expected)
+            plan = self._plan(states)
         except Refused as refusal:
             node.log('%s', refusal, level=logging.WARNING)
             self._orders.refuse_forced(str(refusal))
@@ -101,16 +108,17 @@ class Plan:
     """The `rows` of the new table, and the `tid` above which everything is removed (None: nothing).
     Raises Refused if no cluster can be started."""
 
-    def __init__(self, members: Members, tables: Tables, states: States, expected: Tids) -> None:
+    def __init__(self, members: Members, tables: Tables, states: States, expected: Tids,
+                 noted: LiftedFloor | None = None) -> None:
         self._members, table = members, tables.newest
         reason = waiting_for(members, tables, states)
         if reason:
             raise _refused(reason)
         if len(states) + len(members.fellows.reached()) >= MAX_NODES:
             raise _refused('there are too many nodes')
-        older = {partition: _older_copies(table, partition, states)
-                 for partition, readable in enumerate(table.readable)
-                 if states.keys().isdisjoint(readable)}
+        proof = WholeCopies(table, floor_of(table, noted), states, expected,
+                            tables.history_of(table))
+        older, whole = _unreadable_partitions(table, states, proof)
         latest = {partition: max([*copies.values(), *wrong.values()], default=0)
                   for partition, (copies, wrong) in older.items()}
         gone = [partition for partition, tid in latest.items() if not tid]
@@ -133,6 +141,8 @@ class Plan:
         self.away = [id for id in table.storages() if id not in states]
         self.rows = [self._cells(cells, older.get(partition, ()), states)
                      for partition, cells in enumerate(table.rows)]
+        for partition, ids in whole.items():
+            self.rows[partition] |= dict.fromkeys(ids, CellState.UP_TO_DATE)
         self.doubted = [partition for partition, (copies, _) in older.items()
                         if not self._enough(copies)]
         self.disputes = [dispute for partition in self.doubted
@@ -209,6 +219,22 @@ def _broken(partitions: list[Cells], placement: Placement, states: States,
 def broken_text(tid: int, oid: int | None) -> str:
     return 'transaction %s' % tid_text(tid) if oid is None else 'object %#x of %s' % (
         oid, tid_text(tid))
+
+
+def _unreadable_partitions(table: PartitionTable, states: States, proof: WholeCopies,
+                           ) -> tuple[dict[int, tuple[Copies, Copies]], dict[int, list[str]]]:
+    """Return the partitions without a connected, readable copy: those that have only older copies,
+    as `_older_copies` describes them, and those with whole copies, with their storages."""
+    older, whole = {}, {}
+    for partition, readable in enumerate(table.readable):
+        if states.keys().isdisjoint(readable):
+            copies, wrong = _older_copies(table, partition, states)
+            copies = proof.extended(partition, copies)
+            if ids := proof.among(partition, copies):
+                whole[partition] = ids
+            else:
+                older[partition] = copies, wrong
+    return older, whole
 
 
 def _older_copies(table: PartitionTable, partition: int, states: States) -> tuple[Copies, Copies]:

@@ -34,6 +34,10 @@ class Cells:
                        for partition in partitions
                        if self.complete.get(partition) == 0 and key == node.state.in_force[:2]}
         self._confirmed: tuple[bytes | None, int] = node.engine.get(CONFIRMED) or (None, 0)
+        # The partitions that have just become out of date, and the tids of the transactions that
+        # were locked at that time, by ttid.
+        self._outdated: dict[int, int] = {}     # with their watermarks
+        self._in_doubt: dict[int, int] = {}
         # By partition, in this term: the ranges of tids to replicate, both ends inclusive …
         self.orders: dict[int, list[tuple[int, int]]] = {}
         self.copied: dict[int, int] = {}        # … and the last tid, once all have arrived
@@ -81,6 +85,7 @@ class Cells:
         was_behind = bool(self.behind)
         self.behind = {partition: self.behind[partition] for partition in out_of_date
                        if partition in self.behind and partition not in corrupted}
+        outdated = {}
         for partition in out_of_date:
             if partition in corrupted:
                 complete[partition] = 0
@@ -89,10 +94,13 @@ class Cells:
             elif partition in self.complete:
                 complete[partition] = self.complete[partition]
             elif before is not None and id in before.readable[partition]:
-                complete[partition] = self._last_known(before)
+                complete[partition] = outdated[partition] = self._last_known(before)
             else:
                 complete[partition] = 0
         complete = self._as_packed(before, table, out_of_date, complete, is_packed)
+        if outdated:
+            self._outdated = outdated
+            self._in_doubt = {txn.ttid: txn.tid for txn in node.engine.locked()}
         if complete != self.complete:
             self.complete = complete
             self._save()
@@ -173,6 +181,18 @@ class Cells:
         told = max(told, self._recorded_tid())
         locked = min([txn.first for txn in engine.locked()], default=told + 1)
         return min(told, locked - 1)
+
+    def unlocked(self, ttid: int) -> None:
+        """Extend the copies that were readable when this transaction was locked.  If the last
+        readable copy is lost before they have replicated it, a forced start still keeps it."""
+        tid = self._in_doubt.pop(ttid, None)
+        if tid is None:
+            return
+        # A watermark that has changed meanwhile may have been reset.
+        partitions = [partition for partition, before in self._outdated.items()
+                      if 0 < before < tid and self.complete.get(partition) == before]
+        self._outdated = dict.fromkeys(partitions, tid)
+        self.raise_to(partitions, tid)
 
     def confirm(self, acknowledged: int) -> None:
         """Record up to where all partitions are complete, given that all up to this tid is

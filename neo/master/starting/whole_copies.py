@@ -1,0 +1,72 @@
+"""What the floor proves about out-of-date copies in a forced start (docs/design/floor.md).
+
+If the floor applies to a partition and only one of its storages is missing, each acknowledged
+commit is on a connected disk.  The copy that became out of date last has them all.
+"""
+from collections.abc import Iterable
+
+from ...cluster.table.floor import FLOOR, FULL, copies_needed
+from ...cluster.table.partition_table import PartitionTable
+from ...protocol.types import CellState, Floor, Unfinished
+from ..acknowledged import Tids
+from .in_doubt import Now, States, last_told, locked_by, tid_of
+
+
+class WholeCopies:
+    """`expected` has the last tid of each partition that the masters remember."""
+
+    def __init__(self, table: PartitionTable, floor: Floor | None, states: States,
+                 expected: Tids, timeline: bytes) -> None:
+        self._table = table
+        self._states = states
+        self._timeline = timeline
+        self._needed = copies_needed(table, floor)
+        self._marks = {id: _last_tids(Now(table, state)) for id, state in states.items()}
+        self._last = last_told([expected, *self._marks.values()])
+
+    def extended(self, partition: int, copies: dict[str, int]) -> dict[str, int]:
+        """Return how far these copies reach with their locked transactions.  `copies` has the tid
+        up to which each storage knows its copy to be complete."""
+        found = dict(copies)
+        for id in self._candidates(partition):
+            filled = dict(self._states[id].copies.filled)
+            # Otherwise it knows that it is out of date, and may have locked transactions blindly.
+            if copies[id] and partition not in filled:
+                found[id] = max(copies[id], self._last_locked(id))
+        return found
+
+    def among(self, partition: int, copies: dict[str, int]) -> list[str]:
+        """Return the storages that lack nothing of this partition, given the `extended` copies."""
+        last = self._last.get(partition, 0)
+        return [id for id in self._candidates(partition)
+                if copies[id] and min(copies[id], self._marks[id].get(partition, 0)) >= last]
+
+    def _candidates(self, partition: int) -> list[str]:
+        cells = self._table.rows[partition]
+        missing = cells.keys() - self._states.keys()
+        if self._needed[partition] < FLOOR or len(cells) < FULL or len(missing) > 1:
+            return []
+        return [id for id, state in cells.items()
+                if state == CellState.OUT_OF_DATE and id in self._states
+                and self._states[id].history == self._timeline]
+
+    def _last_locked(self, id: str) -> int:
+        """Return the last tid that is locked on this storage, and may have been acknowledged.  A
+        storage locks in the order of tids, so it lacks no earlier transaction."""
+        last = 0
+        for transaction in sorted(locked_by(self._states[id]).values(), key=tid_of):
+            if not self._is_on_readable_copies(transaction):
+                break
+            last = tid_of(transaction)
+        return last
+
+    def _is_on_readable_copies(self, transaction: Unfinished) -> bool:
+        return all(self._marks[id].get(partition, 0) >= tid_of(transaction)
+                   for partition in transaction.rows for id in self._table.readable[partition]
+                   if id in self._marks)
+
+
+def _last_tids(storage: Now) -> Tids:
+    """Return the last tid of each partition that a storage knows of, locked or unlocked."""
+    locked: Iterable[Tids] = ({partition: tid} for partition, tid in storage.locked)
+    return last_told([storage.told, *locked])

@@ -1,0 +1,81 @@
+"""The last readable copy is lost at the floor.  A forced start keeps every acknowledged commit."""
+from typing import Any
+
+import pytest
+
+from neo.protocol.packets import ForceStart
+from neo.simulation.simulation import Simulation
+
+from .clusters import Neoctl
+from .test_truncation import read
+
+PARTITIONS = 6
+
+
+def values(sim: Any, oids: range) -> list[int]:
+    return [read(sim, 'C2', oid) for oid in oids]
+
+
+def at_the_floor(storages: int) -> tuple[Any, list[str]]:
+    """Return the cluster and the storages of partition 0, in the order in which they fail.  The
+    second has only locked its last commit, and the first has missed it."""
+    sim: Any = Simulation(storages=storages, partitions=PARTITIONS, replicas=2, clients=2,
+                          stateful=('M1',)).start()
+    sim.wait(sim.commit('C1', **{'o%d' % oid: 1 for oid in range(PARTITIONS)}))
+    sim.run_for(2)
+    ids = list(sim.world.in_force.readable[0])
+    sim.kill(ids[0])
+    sim.run_for(2)
+    sim.wait(sim.commit('C1', o0=2))
+    sim.kill(ids[1])
+    sim.run_for(2)
+    assert 0 in sim.primary().floor.below
+    return sim, ids
+
+
+def force(sim: Any, ids: list[str]) -> None:
+    sim.restart(*[id for id in ids if sim.world.node(id) is None])
+    sim.run_for(10)
+    assert not sim.running()
+    Neoctl(sim).ask(ForceStart())
+    assert sim.run_for(30, sim.running)
+
+
+def test_a_commit_that_the_second_copy_has_only_locked_is_kept() -> None:
+    sim, ids = at_the_floor(3)
+    sim.kill(ids[2])
+    force(sim, ids[:2])
+    assert values(sim, range(2)) == [2, 1]
+    sim.wait(sim.commit('C1', o0=3))
+
+
+def test_it_is_kept_if_that_copy_has_returned_but_not_replicated_yet() -> None:
+    sim, ids = at_the_floor(3)
+    sim.restart(ids[1])
+    assert sim.run_for(10, lambda: sim.world.node(ids[1]).cells.orders)
+    sim.kill(ids[2])
+    force(sim, ids[:2])
+    assert values(sim, range(2)) == [2, 1]
+
+
+def test_later_commits_to_other_partitions_are_kept() -> None:
+    sim, ids = at_the_floor(6)
+    other = min(set(range(PARTITIONS)) - sim.primary().floor.below)
+    for _ in range(PARTITIONS):         # the partition of its metadata must not wait either
+        outcome = sim.commit('C1', **{'o%d' % other: 5})
+        sim.run_for(40)
+        if outcome.error is None:
+            break
+    sim.kill(ids[2])
+    force(sim, ids[:2])
+    found = values(sim, range(PARTITIONS))
+    assert (found[0], found[other]) == (2, 5)
+
+
+@pytest.mark.parametrize('storages', [3, 6])
+def test_an_older_copy_alone_is_not_taken_for_whole(storages: int) -> None:
+    sim, ids = at_the_floor(storages)
+    sim.kill(ids[2])
+    force(sim, ids[:1])
+    assert values(sim, range(PARTITIONS)) == [1] * PARTITIONS
+    assert sim.world.in_force.cuts[-1].last
