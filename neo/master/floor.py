@@ -3,8 +3,8 @@ import logging
 
 from ..cluster.nodes.node import Node
 from ..cluster.notes.declared import LIFTED_FLOOR
-from ..cluster.table.floor import (below_floor, floor_of, has_floor, note_of, waiting_partitions,
-                                   waiting_text)
+from ..cluster.table.floor import (below_floor, floor_of, has_floor, missing_storages, note_of,
+                                   waiting_partitions, waiting_text)
 from ..cluster.table.partition_table import PartitionTable
 from ..protocol.types import Floor
 from .notes import Notes
@@ -47,6 +47,12 @@ class FloorKeeper:
         note with it, so a cluster that grows never waits for copies that it has not had."""
         if has_floor(table) and not has_floor(self._tables.newest):
             self._notes.put(LIFTED_FLOOR, *note_of(table, range(table.partitions)))
+
+    def awaits(self, id: str) -> bool:
+        """Return whether commits wait until this storage, which serves none, has caught up."""
+        table = self._tables.newest
+        return (self.current is not None and id not in table.readers()
+                and id in missing_storages(table, self.current))
 
     def allows(self, table: PartitionTable) -> bool:
         """Return whether this table takes no further partition below the floor."""

@@ -312,8 +312,8 @@ class Master(MasterWithServing):
         if self.members.joined.get(peer.id) is not peer:
             return
         self.announcements.condition_changed(peer)
-        if peer.id in self.announcements.bypassed:
-            return                      # no commit waits for it
+        if peer.id in self.announcements.bypassed or self.floor.awaits(peer.id):
+            return                      # no commit would gain by its loss
         if peer.kind == STORAGE and disconnections.can_leave_behind(self, peer):
             # Commits wait for it: they go on once it is out of date.
             Suspicion(self, self.members, peer, partial(disconnections.can_leave_behind, self))

@@ -28,7 +28,9 @@ class SlowPrimary:
                  hand_over: HandOver) -> None:
         self._node, self._members, self._notes = node, members, notes
         self._probes, self._hand_over = probes, hand_over
+        self._is_suspect = False
         self._is_cut_off = False        # its network is to blame
+        self._has_slow_disk = False     # a storage on its machine is bypassed for that
         self._is_acute = False          # it has not just recovered
         self._noted: float | None = None    # when the handover that is about to begin was noted
         self._reached: Collection[str] = ()     # by applications that cannot reach this master …
@@ -39,7 +41,7 @@ class SlowPrimary:
 
     def is_suspect(self) -> bool:
         """Return whether this master may be the reason why others seem late."""
-        return self._probes.asks_opinions
+        return self._is_suspect
 
     def judge(self, machines: Mapping[str, str]) -> None:
         """Decide whether this master is slow.  `machines` is by node id."""
@@ -51,7 +53,9 @@ class SlowPrimary:
         is_common = len(charges) > 1 and min(charges) >= HEALTHY / 2
         has_begun = is_common and max(charges) >= SLOW and min(charges) >= SLOW / 2
         self._is_cut_off = has_begun or is_common and self._is_cut_off
-        self._probes.asks_opinions = is_common or own.charge(now) >= HEALTHY
+        self._is_suspect = is_common or own.charge(now) >= HEALTHY
+        self._has_slow_disk = self._is_beside_slow_disk(machines)
+        self._probes.asks_opinions = self._is_suspect or self._has_slow_disk
         if own.is_slow(now):
             self.cause, self.seconds = Cause.PROCESS, own.recent
             self._is_acute = own.is_acute(now)
@@ -60,6 +64,14 @@ class SlowPrimary:
             self._is_acute = all(delays.is_acute(now) for delays in remote)
         else:
             self.cause = None
+
+    def _is_beside_slow_disk(self, machines: Mapping[str, str]) -> bool:
+        """A primary writes to its disk only with a table, so it would be found slow just when
+        commits wait for the tables that follow the next failure."""
+        now, here = self._node.now, machines.get(self._node.id)
+        return here is not None and any(
+            machines.get(id) == here and self._probes.of(id).cause(now) == Cause.DISK
+            for id in self._probes.bypassed)
 
     def _latest_of_each_machine(self, machines: Mapping[str, str]) -> list[Delays]:
         """Return the node with the highest charge on each other machine."""
@@ -80,6 +92,9 @@ class SlowPrimary:
         if successor is None:
             reason = 'this master is slow'
             successor = self._healthier_master(machines)
+        if successor is None and self._has_slow_disk and not self._why_not_now():
+            reason = 'the disk of this machine is slow'
+            successor = self._choose(machines)
         if successor is None:
             self._noted = None
         elif self._noted is None:
@@ -149,6 +164,8 @@ class SlowPrimary:
             if peer.id in disqualified or peer.id not in prompt:
                 continue
             there = machines.get(peer.id)
+            if self._has_slow_disk and there == here:
+                continue
             has_good_link = any(machines.get(id, here) not in (here, there) for id in prompt)
             if self.cause != Cause.NETWORK or there != here and has_good_link:
                 return peer
