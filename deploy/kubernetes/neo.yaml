@@ -1,5 +1,5 @@
-# Three pods on three machines, each with a master, a storage and an admin node.  Every object is
-# stored twice.  Create the Secret `neo` first, and name your image only in kustomization.yaml.
+# Three pods on three machines, each with a master, a storage and an admin node.  Each pod has a
+# copy of the data.  Create the Secret `neo` first, and name your image only in kustomization.yaml.
 apiVersion: v1
 kind: ConfigMap
 metadata:

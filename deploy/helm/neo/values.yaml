@@ -1,6 +1,6 @@
 # docs/kubernetes.md explains the procedures.
 
-# 1 or 3. Three pods need three nodes, store every object twice, and survive the loss of any one.
+# 1 or 3. Three pods need three nodes, keep a copy each, and survive the loss of any one.
 # A site can grow from 1 to 3, but cannot shrink.
 replicas: 1
 
