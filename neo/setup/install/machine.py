@@ -390,7 +390,7 @@ class Machine:
         if found is None or not restarts.serves(found):
             return restarts.missing(found, [])
         others = [name for name in self.restarted if name != MASTER]
-        return restarts.obstacle(found, self._members(others, found), may_pause=False)
+        return self._peers.why_nodes_stay(found, self._members(others, found), may_pause=False)
 
     def _switch(self, new: Programs) -> None:
         self._manager.stop(self._stopped)
@@ -432,7 +432,7 @@ class Machine:
             is_harmless = pause == restarts.NOT_SERVING or not self._stops_nodes
             return None if is_harmless else restarts.missing(description, [])
         self._away = self._members(self.restarted, description)
-        return restarts.obstacle(description, self._away, pause is not None)
+        return self._peers.why_nodes_stay(description, self._away, pause is not None)
 
     # -- carrying it out ------------------------------------------------------------------------
     def preparation(self) -> str | None:

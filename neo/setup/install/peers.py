@@ -12,18 +12,19 @@ from ...cluster.addresses import is_loopback, parse_list, readable
 from ...cluster.formatting import duration
 from ...configuration.conf_syntax import DEFAULT, UsageError, parse_sections
 from ...protocol.limits import CLOCK_TOLERANCE
-from ...protocol.packets import DescribeCluster
-from ...protocol.types import ClusterState, NodeKind
-from ...runtime.ask import NoAnswer, ask
+from ...protocol.packets import DescribeCluster, SetMaintenance
+from ...protocol.types import ClusterState, NodeInfo, NodeKind
+from ...runtime.ask import NoAnswer, ask, choose
 from ...runtime.network.host_addresses import Address
 from ...runtime.security.tls import Certificates, Session
 from ..bundles.bundle import Bundle
 from ..bundles.config_files import ETC
 from ..bundles.layout import ADMIN, MASTER, STORAGE
-from .restarts import nodes_of
+from .restarts import nodes_of, obstacle
 
 TIMEOUT = 5.0                   # seconds for each node
 CLOCK_NOTICE = 5.0              # seconds between two clocks that are worth a note
+MAINTENANCE = 60                # seconds; it expires by itself, so nothing is left to undo
 
 
 def describe(admins: Iterable[Address], certificates: Certificates | None
@@ -79,6 +80,20 @@ class Peers:
         for key, path in paths.items():
             Path(self.files[key]).write_bytes(bundle.files[path])
         self.certificates = Certificates(self.files['ca'], self.files['cert'], self.files['key'])
+
+    def why_nodes_stay(self, found: DescribeCluster.Answer, nodes: list[NodeInfo],
+                       may_pause: bool) -> str | None:
+        """Return why these nodes cannot stop now, or None.  If another machine is bypassed,
+        announce their maintenance, so that it catches up."""
+        why = obstacle(found, nodes, may_pause)
+        ids = {node.id for node in nodes}
+        if why and found.table and not ids.issuperset(found.set_aside):
+            announced = {window.node for window in found.table.maintenance}
+            with suppress(NoAnswer):    # the caller tries again
+                for id in sorted(ids - announced):
+                    admin = choose(self.admins(), TIMEOUT, self.certificates)
+                    ask(admin, SetMaintenance(id, MAINTENANCE), certificates=self.certificates)
+        return why
 
     def greets(self, address: Address) -> bool:
         """Return whether a node answers there, and both sides accept the other's certificate."""

@@ -109,9 +109,6 @@ def obstacle(description: Description, nodes: list[NodeInfo], may_pause: bool) -
     """Return why these nodes cannot stop together now, or None."""
     accepted = pauses(description, nodes) if may_pause else {}
     remaining = copy(description)
-    if health.bypassed(description):
-        # The stop ends the bypass, and commits wait until that storage has caught up.
-        remaining.floor = None
     # The primary comes last: those that remain must be able to elect its successor.
     for node in sorted(nodes, key=lambda node: node.id == description.primary):
         if node.kind not in accepted:

@@ -20,9 +20,8 @@ from ...setup.bundles.bundle import read_bundle
 from ...setup.bundles.changeover import Changeover
 from ...setup.bundles.config_files import ETC, tls_paths
 from ...setup.deploy import target, withdrawal
-from ...setup.install.bypasses import Bypasses
 from ...setup.install.peers import Peers
-from ...setup.install.restarts import nodes_of, obstacle
+from ...setup.install.restarts import nodes_of
 from ..daemons import wait_for
 from ..needs import need, need_package
 from ..network import Network, NoNetwork
@@ -88,11 +87,9 @@ def test_a_restart_ends_the_bypass_of_another_machine(machines: list[Machine]) -
         # `install --restart` would build an environment, which needs a package index.
         peers = Peers(read_bundle(str(bundle(OUT, restarted))), tls_paths(ETC, 'node'), '.')
         nodes = nodes_of(peers.describe(), restarted.host)
-        bypasses = Bypasses(peers.admins(), peers.certificates, '.')
-        prepare_stop = partial(bypasses.prepare_stop, may_pause=False)
-        assert 'was bypassed, and has not caught up' in prepare_stop(peers.describe(), nodes)
-        wait_for(lambda: not prepare_stop(peers.describe(), nodes), 'it has caught up', 60)
-        assert obstacle(peers.describe(), nodes, may_pause=False) is None
+        why_stay = partial(peers.why_nodes_stay, nodes=nodes, may_pause=False)
+        assert 'commits would wait for a second copy' in str(why_stay(peers.describe()))
+        wait_for(lambda: not why_stay(peers.describe()), 'it has caught up', 60)
 
 
 def check_a_renewed_old_copy(machine: Machine) -> None:

@@ -12,6 +12,7 @@ from ZODB.Connection import TransactionMetaData
 
 from ...client.commit.undo import id_of
 from ...cluster.monitoring import health
+from ...cluster.monitoring.may_stop import why_not_stop
 from ...cluster.table.partition_table import PartitionTable
 from ...simulation.two_sites import START
 from ..backup.sites import Site, address
@@ -131,15 +132,18 @@ def check_a_waiting_pack(active: Mixed, site: Site) -> None:
 def check_maintenance_beside_a_bypass(active: Mixed, has_new_master: bool) -> None:
     cluster = active.cluster
     other, sick, _ = cluster.storages
+    id = next(node.id for node in cluster.describe().nodes if node.name == other.name)
     with Editor(cluster) as editor:
         editor.wait_until_prompt(30)        # so that the usual delays are known
         with swapping(sick):
             wait_for(lambda: health.bypassed(cluster.describe()), 'the bypass', NOTICED)
-            said = active.ctl(not has_new_master, 'maintenance', other.name)
-            assert 'is still bypassed' in said
+            active.ctl(not has_new_master, 'maintenance', other.name)
+            wait_for(lambda: why_not_stop(cluster.describe(), id) is None, 'it may stop', NOTICED)
+            # Only a primary of NEO 2.9 continues on one copy.
+            assert bool(health.bypassed(cluster.describe())) != has_new_master
             assert other.stop() == 0
-            editor.wait_until_prompt(30)
-            assert health.bypassed(cluster.describe())
+            commits = len(editor.durations)
+            wait_for(lambda: len(editor.durations) > commits + 2, 'commits go on')
             other.start()
         active.ctl(has_new_master, 'set', 'bypass-slow', 'false')
         wait_complete(cluster)

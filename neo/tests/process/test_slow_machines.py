@@ -27,7 +27,7 @@ RETURNED = 120
 
 @contextmanager
 def site(**options: Any) -> Iterator[tuple[Cluster, Editor]]:
-    with Cluster(storages=3, replicas=1, admin=True, **options) as cluster, \
+    with Cluster(storages=3, replicas=2, admin=True, **options) as cluster, \
             Editor(cluster) as editor:
         editor.wait_until_prompt(30)    # so that the usual delays are known
         yield cluster, editor
@@ -83,16 +83,17 @@ def test_a_bypass_outlasts_a_restart_and_yields_to_the_stop_of_another_storage(
         other, sick, _ = cluster.storages
         id = id_of(cluster, sick)
         disk.set(1)
-        is_bypassed(cluster, editor, id, ' behind')
+        is_bypassed(cluster, editor, id, 'Total time bypassed')
         sick.terminate()
         assert sick.wait() == 0
         sick.start('-b', '127.0.0.1:0')         # on another port
         wait_for(lambda: sick.log().count('following M1') > 2, 'it has rejoined')
-        is_bypassed(cluster, editor, id, ' behind')
+        is_bypassed(cluster, editor, id, 'Total time bypassed')
         other.signal(signal.SIGTERM)
-        assert other.wait(50) == 0 and 'asked to stop: waiting' in other.log()
+        assert other.wait() == 0
         commits = len(editor.durations)
         wait_for(lambda: len(editor.durations) > commits + 2, 'commits go on')
+        assert 'commits wait for a second copy' in cluster.master.log()
         disk.set(0)
 
 
@@ -159,7 +160,7 @@ def test_a_hard_disk_beside_faster_ones_is_not_excluded_for_heavy_work(tmp_path:
                              '-c', cluster.name)
         assert backup.returncode == 0
         db.pack(after_last_commit(db.storage))
-        for replicas in '2', '1':       # the disk gets new copies, and is a source of others
+        for replicas in '1', '2':       # the disk gets new copies, and is a source of others
             assert cluster.ctl('set', 'replicas', replicas)[1] == 0
             assert cluster.ctl('tweak')[1] == 0
             wait_for(lambda: not health.catching_up(cluster.describe()), 'the copies', 180)

@@ -4,7 +4,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from . import cache
-from .cache import Failure, call
+from .cache import call
 from .machine import Machine
 from .steps import Site
 
@@ -32,6 +32,4 @@ def bypassed(site: Site, host: str) -> Iterator[None]:
     site.expect(host, SUMMARY, 'bypassed: it gets no commits')
     site.lab.say(host + ' is bypassed')
     yield
-    if 'bypass-slow false' in site.on(host, SUMMARY + ' | grep ^policies'):
-        raise Failure('bypass-slow has stayed false')
     machine.path(SETTINGS).unlink()

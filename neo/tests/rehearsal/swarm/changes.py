@@ -36,7 +36,7 @@ def grow(site: Site) -> None:
     site.save()
     with site.application.undisturbed('the growth'):
         site.follow(GROW)
-        site.wait_for_log('neo', 'the site now has two copies')
+        site.wait_for_log('neo', 'the site now has 3 copies')
     site.masters = site.ask('echo ' + site.file['x-settings']['NEO_MASTERS']).strip()
     site.application.stop()
     site.application.start()
