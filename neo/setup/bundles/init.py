@@ -235,7 +235,7 @@ def advice(layout: Layout, out: Path) -> list[str]:
     lines = [{1: 'One machine holds the only copy of the data. To add one: `neoctl init --add'
                  ' HOST%s`' % directory_option(out),
               2: 'Both machines hold all data, but automatic failover needs a third one.'}.get(
-        len(layout.hosts), 'All data is stored twice, and any one machine can fail.')]
+        len(layout.hosts), 'A new cluster keeps three copies. Any one machine can fail.')]
     if is_loopback(layout.hosts[0]):
         lines = ['One machine holds the only copy of the data. Before you add another, give this'
                  ' one its real name: `neoctl init --rename HOST%s`' % directory_option(out)]

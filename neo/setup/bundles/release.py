@@ -116,7 +116,9 @@ def order(version: str) -> tuple[int, ...]:
 def are_consecutive(one: str, other: str) -> bool:
     """Return whether nodes of these versions work together."""
     (major, minor), later = sorted([order(one)[:2], order(other)[:2]])
-    return later in ((major, minor), (major, minor + 1), (major + 1, 0))
+    if (major, minor) == (2, 9) and later == (3, 0):
+        return True
+    return later in ((major, minor), (major, minor + 1))
 
 
 def check_step(installed: str, wanted: str, may_downgrade: bool) -> None:

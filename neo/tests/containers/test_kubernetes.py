@@ -57,7 +57,9 @@ def test_a_drain_keeps_a_copy_of_the_data() -> None:
     for container, key in (master, 'NEO_STATE'), (storage, 'NEO_DATABASE'):
         mounts = {it['name']: it['mountPath'] for it in container['volumeMounts']}
         assert settings[key].startswith(mounts[claim['metadata']['name']] + '/')
-    assert found['PodDisruptionBudget']['spec']['maxUnavailable'] <= int(settings['NEO_REPLICAS'])
+    assert found['PodDisruptionBudget']['spec']['maxUnavailable'] == 1
+    # Each pod counts as a machine, so a new cluster has a copy on each.
+    assert settings['NEO_TOPOLOGY'] == '${hostname}' and 'NEO_REPLICAS' not in settings
     assert storage['readinessProbe']['httpGet']['path'] == '/up-to-date'
 
 

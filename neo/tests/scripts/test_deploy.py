@@ -183,7 +183,7 @@ def test_files_are_restored(cluster: None, tmp_path: Path) -> None:
 @pytest.mark.parametrize('installed, wanted, downgrade, refusal', [
     ('2.2.dev0', '2.3', False, None), ('2.3.dev0', '2.3', False, None),
     ('2.9', '2.10', False, None), ('2.9', '3.0', False, None), ('2.3', '2.2.dev0', True, None),
-    ('2.2', '2.4', False, 'skip'),
+    ('2.2', '2.4', False, 'skip'), ('2.8', '3.0', False, 'skip'),
     ('2.4', '2.2', True, 'skip'), ('2.3', '2.3.dev0', False, 'older'),
     ('2.3.1', '2.3', False, 'older')])
 def test_steps(installed: str, wanted: str, downgrade: bool, refusal: str | None) -> None:

@@ -56,7 +56,7 @@ def test_defaults():
         assert found.masters == [('127.0.0.1', 10000)]
         assert found.cluster == 'test' and found.verbose is False and found.logfile is None
     assert (master.name, storage.name, admin.name) == ('master', 'storage', 'admin')
-    assert (master.replicas, master.partitions, master.autostart) == (0, 100, None)
+    assert (master.replicas, master.partitions, master.autostart) == (None, 100, None)
     assert (master.idle_timeout, storage.wait) == (30, 60)
     assert (storage.fill_rate, storage.background_share) == (0, 33)
     assert storage.given == {'cluster'}

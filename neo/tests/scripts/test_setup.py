@@ -65,13 +65,13 @@ def all_files() -> dict[Path, bytes]:
 
 # -- init -----------------------------------------------------------------------------------------
 @pytest.mark.long
-@pytest.mark.parametrize('hosts, masters, replicas', [
-    (['localhost'], 1, 0), (HOSTS[:2], 2, 1), (HOSTS[:3], 3, 1), (HOSTS, 3, 1),
-    (['2001:db8::1', '2001:db8::2', HOSTS[0]], 3, 1)])
-def test_layouts(init: Init, hosts: list[str], masters: int, replicas: int) -> None:
+@pytest.mark.parametrize('hosts, masters', [
+    (['localhost'], 1), (HOSTS[:2], 2), (HOSTS[:3], 3), (HOSTS, 3),
+    (['2001:db8::1', '2001:db8::2', HOSTS[0]], 3)])
+def test_layouts(init: Init, hosts: list[str], masters: int) -> None:
     init(*hosts, '-c', 'shop', '--backup', '/srv/backup')
     master = configured(hosts[0], 'master')
-    assert (master.cluster, master.replicas, master.autostart) == ('shop', replicas, len(hosts))
+    assert (master.cluster, master.replicas, master.autostart) == ('shop', None, len(hosts))
     assert master.masters == [(host, 10000) for host in hosts[:masters]] and master.state
     for number, host in enumerate(hosts):
         assert configured(host, 'storage').bind == (host, 10010)
