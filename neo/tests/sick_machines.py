@@ -62,11 +62,14 @@ class SlowDisk:
         subprocess.run(['cc', '-O1', '-shared', '-fPIC', '-o', self._library,
                         Path(__file__).with_name('slow_disk.c')], check=True)
 
+    @property
+    def variables(self) -> dict[str, str]:
+        return {'LD_PRELOAD': str(self._library), 'SLOW_DISK': str(self._settings)}
+
     def spawn(self, module: str, arguments: list[str], *more: Any) -> Any:
         if self._name not in arguments:
             return Fork(module, arguments, *more)
-        with mock.patch.dict(os.environ, LD_PRELOAD=str(self._library),
-                             SLOW_DISK=str(self._settings)):
+        with mock.patch.dict(os.environ, self.variables):
             return Child(module, arguments, *more)
 
     def set(self, seconds: float, bytes_per_second: float = float('inf')) -> None:
@@ -77,12 +80,17 @@ class SlowDisk:
 
 
 class Editor:
-    """Changes an object in each of twelve partitions, again and again."""
+    """Changes an object in each of twelve partitions, again and again.  `run` is the number
+    of consecutive oids that share a partition."""
 
-    def __init__(self, cluster: Any) -> None:
+    def __init__(self, cluster: Any, tries: int = 5, run: int = 1) -> None:
+        self._tries = tries
         self._db = ZODB.DB(cluster.client())
         with self._db.transaction() as connection:
-            connection.root.pages = [PersistentMapping(count=0) for _ in range(12)]
+            pages = [PersistentMapping(count=0) for _ in range(12 * run)]
+            for page in pages:
+                connection.add(page)
+            connection.root.pages = pages[::run]
         self.durations: list[float] = []    # of its commits
         self._error: Exception | None = None
         self._stop = threading.Event()
@@ -110,7 +118,7 @@ class Editor:
         try:
             while not self._stop.wait(PACE):
                 began = time.monotonic()
-                manager.run(edit, tries=5)
+                manager.run(edit, tries=self._tries)
                 self.durations.append(time.monotonic() - began)
         except Exception as error:
             self._error = error
