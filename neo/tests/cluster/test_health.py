@@ -5,9 +5,8 @@ import pytest
 
 from neo.cluster.ids import tid_at
 from neo.cluster.monitoring import health
-from neo.cluster.monitoring.may_stop import stops_needing, why_not_stop
+from neo.cluster.monitoring.may_stop import why_not_stop
 from neo.cluster.monitoring.problems import SLOW
-from neo.cluster.table.partition_table import PartitionTable
 from neo.protocol.packets import DescribeCluster
 from neo.protocol.types import (NO_PACK, Cell, CellState, ClusterState, JobProblem, NodeInfo,
                                 NodeKind, NodeState, Table)
@@ -57,38 +56,6 @@ def described(rows: str = 'S1 S2,S2 S3,S3 S1', masters: str = 'M1 M2 M3', down: 
 def test_who_can_be_stopped(id: str, why: str | None, options: dict[str, Any]) -> None:
     found = why_not_stop(described(**options), id)
     assert found is None if why is None else found is not None and why in found
-
-
-@pytest.mark.parametrize('behind', ['', 'S1'], ids=['before the bypass', 'during it'])
-@pytest.mark.parametrize('stopping, needing, options', [
-    ('S2', 'S2', {}),
-    ('M2', '', {}),
-    ('M1', '', {}),
-    ('S3', '', {'rows': 'S1 S2,S2 S3'}),
-    ('S3', '', {'rows': 'S1 S2,S3'}),                   # S1 would not help
-    ('S2', '', {'rows': 'S1 S2 S3'}),
-    ('S2 S3', 'S2 S3', {'rows': 'S1 S2 S3'}),
-    ('S2', 'S2', {'rows': 'S1 S2 S3', 'down': 'S3'}),
-    # Only a storage that is up to date votes.
-    ('M1', 'M1', {'rows': 'S1 S2', 'down': 'M3'}),
-    ('M2', '', {'rows': 'S1 S2', 'down': 'M3'}),
-    ('M1 M2', 'M1', {'rows': 'S1 S2'}),
-    ('M1 M2', 'M1', {'rows': 'S1 S2', 'down': 'M3'}),   # together they cannot stop in any case
-    ('M1', '', {'rows': 'S1 S2', 'down': 'M2 M3'}),     # nor can this one
-    ('M1', '', {'rows': 'S1 S2', 'masters': 'M1 M2', 'down': 'M2'}),
-    ('A1 M2 S2', 'M2 S2', {'rows': 'S1 S2', 'masters': 'M1 M2', 'admins': 'A1'}),
-])
-def test_which_stops_need_a_bypassed_storage(stopping: str, needing: str, options: dict[str, Any],
-                                             behind: str) -> None:
-    found = described(behind=behind, **options)
-    table = PartitionTable.unpack(found.table)
-    assert stops_needing(found.nodes, table, 'M1', ['S1'], stopping.split()) == needing.split()
-
-
-def test_a_stop_cannot_rely_on_a_storage_that_is_unable_to_reconnect() -> None:
-    found = described(rows='S1 S2 S3')
-    nodes = [node._replace(refused=node.id == 'S3') for node in found.nodes]
-    assert stops_needing(nodes, PartitionTable.unpack(found.table), 'M1', ['S1'], ['S2']) == ['S2']
 
 
 @pytest.mark.parametrize('slow, is_named', [('S1', False), ('S2', True)])

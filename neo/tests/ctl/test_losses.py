@@ -7,14 +7,11 @@ from ..advice.following import Neoctl, Stepped
 from ..advice.test_countdowns import COUNTING, ClosingPipe
 from ..advice.test_holds import back_up_once
 from ..master.conversation import Conversation, write_all
-from ..master.machines import Machines
 from ..master.test_blob_store import BUCKET
 from ..master.test_finalize import DAY, settled
-from .prepared import command_of, connection
 
 NOTHING = 'nothing would be lost'
 GIVEN_UP = 'the copies of %s on S1 would be given up without being replicated'
-ENDANGERED = 'if the other copy is lost before the bypassed storage S1 has replicated'
 
 
 def cancelled(neoctl: Neoctl, typed: str) -> str:
@@ -81,36 +78,12 @@ def test_a_storage_that_is_down_or_empty() -> None:
     write_all(*desk.storages[1:])
     neoctl = Stepped(desk.talk, desk.storages)
     check_loss(neoctl, 'drop S1', GIVEN_UP % '4 partitions')
-    assert 'bypassed' not in neoctl('drop', 'S1', '-n')
     check_loss(neoctl, 'drop S1 --cancel', NOTHING)
     check_loss(neoctl, 'drop %s --now' % empty.id, NOTHING)
 
 
 def test_a_check_is_not_previewed_without_a_table() -> None:
     assert 'the cluster is RECOVERING' in Stepped(Conversation()).refused('check', '-n')
-
-
-def test_a_bypassed_copy_is_named() -> None:
-    site = Machines()
-    site.bypass_s1()
-    neoctl = Stepped(site.talk)
-    check_loss(neoctl, 'drop S1 --now', 'It was bypassed')
-    assert cancelled(neoctl, 'truncate 0x0').count(ENDANGERED) == 1
-    assert 'bypassed' not in cancelled(neoctl, 'drop S2 --now')
-
-
-@pytest.mark.parametrize('flag', ['-y', '-n'])
-@pytest.mark.parametrize('is_bypassed', [False, True])
-def test_an_unguarded_truncation_names_a_bypassed_copy(
-        flag: str, is_bypassed: bool, capsys: pytest.CaptureFixture[str]) -> None:
-    site = Machines()
-    if is_bypassed:
-        site.bypass_s1()
-    command = command_of('truncate', '0x0', flag)
-    command.cluster = connection(Stepped(site.talk).ask)
-    command.prepare()
-    said = capsys.readouterr().err
-    assert ENDANGERED in said if is_bypassed else not said
 
 
 def test_keep_history_counts_down_if_it_cannot_show_the_loss() -> None:

@@ -3,7 +3,7 @@ from typing import Any
 
 from neo.master.serving.reachability.delays import Delays, Excuses
 from neo.protocol import packets
-from neo.protocol.types import MAX_TID
+from neo.protocol.types import CellState
 
 from .branching import Branching
 from .conversation import Party, begin, finish
@@ -15,10 +15,9 @@ class Machines(Branching):
     """One storage on each of the `machines`, and each storage has both partitions."""
 
     def __init__(self, *machines: str) -> None:
-        self.machines = machines or ('db1', 'db2')
+        self.machines = machines or ('db1', 'db2', 'db3')
         self.copies = len(self.machines)
         self.slow: set[str] = set()         # each probe of these storages counts as a stall
-        self.ends: dict[str, int] = {}      # by storage: it confirms no later tid
         super().__init__()
         self.run(2)                         # the primary learns the usual delays
         self.talk.node.delays.own = Delays()    # it took the jump to `began` for a pause
@@ -30,13 +29,10 @@ class Machines(Branching):
         return super().connect_storage(name, topology=machine, **claims)
 
     def answer_to(self, peer: Party, packet: Any) -> Any:
-        match type(packet):
-            case packets.MeasureDelay:
-                if peer.id in self.slow:
-                    self.stall(peer.id)
-                return PROMPT
-            case packets.ConfirmComplete:
-                return packet.Answer(min(packet.acknowledged, self.ends.get(peer.id, MAX_TID)))
+        if type(packet) is packets.MeasureDelay:
+            if peer.id in self.slow:
+                self.stall(peer.id)
+            return PROMPT
         return super().answer_to(peer, packet)
 
     def stall(self, id: str, times: int = 1) -> None:
@@ -78,6 +74,16 @@ class Machines(Branching):
         self.storages.append(self.connect_storage('disk%d' % (len(self.storages) + 1)))
         self.answer_all()
         self.order(packets.AddStorages(()))
+
+    def place(self, *partitions: str) -> None:
+        """Put each partition on the storages that its argument names."""
+        rows = [dict.fromkeys(ids.split(), CellState.UP_TO_DATE) for ids in partitions]
+        self.tables.write(self.table.next(rows=rows))
+        self.talk.act()
+        self.answer_all()
+
+    def has_logged(self, text: str) -> bool:
+        return any(text in line for line in self.talk.logged)
 
     def commit(self) -> int:
         """Commit on the storages that clients know of."""

@@ -7,14 +7,15 @@ from neo.cluster.notes.declared import USUAL_DELAYS, UsualDelay
 from neo.master.serving.reachability.delay_probes import DelayProbes
 from neo.master.serving.reachability.delays import HEALTHY, LONGEST_STALL, Delays, Excuses
 from neo.master.serving.reachability.exclusions import Exclusions
-from neo.master.serving.reachability.slow_storages import (AS_USUAL, DISPUTED, IN_DOUBT, NO_QUORUM,
-                                                           NO_REPLICA, OLDER_RELEASE,
+from neo.master.serving.reachability.slow_storages import (AS_USUAL, DISPUTED, DRAINED, FEW_COPIES,
+                                                           IN_DOUBT, IN_MAINTENANCE, NO_QUORUM,
+                                                           OLDER_RELEASE,
                                                            SEVERAL_MACHINES, TURNED_OFF,
                                                            UNHEALTHY_COPIES, SlowStorages,
                                                            set_bypasses_slow)
-from neo.protocol.limits import DELAY_FLOOR, PEER_TIMEOUT, REACHABLE_FOR
-from neo.protocol.packets import ConditionChanged, FoundBroken, MeasureDelay, SetReplicas
-from neo.protocol.types import MAX_TID, DiskShortage, Dispute
+from neo.protocol.limits import PEER_TIMEOUT, REACHABLE_FOR
+from neo.protocol.packets import ConditionChanged, FoundBroken, MeasureDelay
+from neo.protocol.types import MAX_TID, CellState, DiskShortage, Dispute, Maintenance
 from neo.protocol.versions import NEO_2_5
 
 from .conversation import Desk, write_all
@@ -29,8 +30,7 @@ def mirrored(storages: int = 3) -> Desk:
 
 def rules_of(desk: Desk) -> SlowStorages:
     node = desk.talk.node
-    return SlowStorages(node, node.members, node.tables, node.storages, node.notes, node.delays,
-                        node.serving.planned_stops)
+    return SlowStorages(node, node.members, node.tables, node.storages, node.notes, node.delays)
 
 
 def exclusions_of(desk: Desk) -> Exclusions:
@@ -91,7 +91,7 @@ def is_refused(desk: Desk) -> None:
 
 @pytest.mark.parametrize('trouble', [lacks_records, lacks_files, is_full, found_corrupt,
                                      is_away, is_slow_too, is_silent, is_unreachable, is_refused])
-def test_every_other_copy_must_be_healthy(trouble: Callable[[Desk], None]) -> None:
+def test_two_other_copies_must_be_healthy(trouble: Callable[[Desk], None]) -> None:
     desk = mirrored()
     assert not rules_of(desk).why_not_continue(SLOW)
     trouble(desk)
@@ -118,16 +118,37 @@ def test_a_disk_that_is_only_nearly_full_is_healthy() -> None:
     assert not rules_of(desk).why_not_continue(SLOW)
 
 
-def test_the_last_readable_copy_of_a_partition_is_not_bypassed() -> None:
-    desk = Desk(2, replicas=1, partitions=2)
-    desk.talk.node.tables.outdate([(1, 'S2')])
-    assert rules_of(desk).why_not_continue(SLOW) == NO_REPLICA
+def test_two_copies_are_too_few() -> None:
+    assert rules_of(mirrored(2)).why_not_continue(SLOW) == FEW_COPIES
 
 
-def test_a_surplus_copy_is_no_replica() -> None:
-    desk = mirrored(2)
-    desk.order(SetReplicas(0))
-    assert rules_of(desk).why_not_continue(SLOW) == NO_REPLICA
+def test_a_fourth_copy_need_not_be_healthy() -> None:
+    desk = mirrored(4)
+    lacks_files(desk)
+    assert not rules_of(desk).why_not_continue(SLOW)
+
+
+def test_only_the_partitions_of_the_slow_storage_count() -> None:
+    desk = Desk(4, replicas=2, partitions=2)
+    rows = [dict.fromkeys(ids.split(), CellState.UP_TO_DATE) for ids in ('S1 S2 S3', 'S4')]
+    desk.talk.node.tables.write(desk.table.next(rows=rows, leaving=['S4']))
+    assert not rules_of(desk).why_not_continue(SLOW)
+
+
+@pytest.mark.parametrize('leaving, why', [('S1', ''), ('S2', DRAINED)])
+def test_the_drain_of_another_copy_needs_the_slow_one(leaving: str, why: str) -> None:
+    desk = mirrored()
+    desk.talk.node.tables.write(desk.table.next(leaving=[leaving]))
+    assert rules_of(desk).why_not_continue(SLOW) == why
+
+
+@pytest.mark.parametrize('node, why', [('S1', ''), ('S2', IN_MAINTENANCE), ('M1', IN_MAINTENANCE)])
+def test_neither_copies_nor_votes_in_maintenance_count(node: str, why: str) -> None:
+    """M2 and M3 are away."""
+    desk = mirrored()
+    table = desk.table.with_masters(['M1', 'M2', 'M3'])
+    desk.talk.node.tables.write(table.next(maintenance=[Maintenance(node, 1, 60)]))
+    assert rules_of(desk).why_not_continue(SLOW) == why
 
 
 def test_no_storage_is_bypassed_during_a_rolling_upgrade() -> None:
@@ -136,25 +157,25 @@ def test_no_storage_is_bypassed_during_a_rolling_upgrade() -> None:
     assert rules_of(desk).why_not_continue(SLOW) == OLDER_RELEASE
 
 
-@pytest.mark.parametrize('masters, why', [(['M1', 'M2'], ''), (['M1', 'M2', 'M3'], NO_QUORUM)])
-def test_healthy_voters_must_be_a_majority_of_the_others(masters: list[str], why: str) -> None:
-    """Only M1 and S2 are healthy: the other masters are away."""
-    desk = mirrored(2)
+@pytest.mark.parametrize('masters, why', [('M1 M2 M3', ''), ('M1 M2 M3 M4', NO_QUORUM)])
+def test_healthy_voters_must_be_a_majority_of_the_others(masters: str, why: str) -> None:
+    """Only M1, S2 and S3 are healthy: the other masters are away."""
+    desk = mirrored()
     tables = desk.talk.node.tables
-    tables.write(tables.newest.with_masters(masters))
+    tables.write(tables.newest.with_masters(masters.split()))
     assert rules_of(desk).why_not_continue(SLOW) == why
 
 
 @pytest.mark.parametrize('machine, why', [('db1', ''), ('db2', SEVERAL_MACHINES)])
 def test_all_slow_storages_must_be_on_one_machine(machine: str, why: str) -> None:
-    desk = mirrored()
+    desk = mirrored(4)
     for id in 'S1', 'S2':
         stall(desk.talk.node.delays.of(id), desk.talk.now, 3)
     assert rules_of(desk).why_not_begin(['S1', 'S2'], {'S1': 'db1', 'S2': machine}) == why
 
 
 def test_a_disk_that_was_always_slow_is_not_bypassed_unless_it_already_is() -> None:
-    desk = mirrored()
+    desk = mirrored(4)
     probes = desk.talk.node.delays
     machines = {'S1': 'db1', 'S2': 'db1'}
     for id in machines:
@@ -195,28 +216,18 @@ def test_no_bypass_begins_while_another_node_is_becoming_slow(other: str) -> Non
     assert rules_of(desk).why_not_begin(SLOW, {}) == IN_DOUBT
 
 
-@pytest.mark.parametrize('late, suspects', [(HEALTHY / 4, []), (HEALTHY / 2, SLOW)])
-def test_a_storage_is_a_suspect_long_before_it_is_slow(late: float, suspects: list[str]) -> None:
-    desk = mirrored()
-    delays = desk.talk.node.delays.of('S1')
-    delays.round_trip = 0.0
-    delays.answered(desk.talk.now, DELAY_FLOOR + late, Excuses())
-    assert rules_of(desk).suspects() == suspects
-    assert not rules_of(desk).stalling()
-
-
-def test_a_flapping_storage_is_a_suspect_after_its_charge_has_faded() -> None:
+def test_a_flapping_storage_still_stalls_after_its_charge_has_faded() -> None:
     desk = mirrored()
     delays, now = desk.talk.node.delays.of('S1'), desk.talk.now
     for seconds_ago in 200, 100:
         delays.lost(now - seconds_ago, waited=2, is_planned=False)
-    assert rules_of(desk).suspects() == rules_of(desk).stalling() == SLOW
+    assert rules_of(desk).stalling() == SLOW
 
 
 def test_a_slow_storage_without_cells_delays_no_commit() -> None:
     desk = mirrored()
     stall(desk.talk.node.delays.of(desk.newcomer().id), desk.talk.now, 3)
-    assert rules_of(desk).suspects() == rules_of(desk).stalling() == []
+    assert rules_of(desk).stalling() == []
 
 
 def test_the_usual_delay_is_noted_again_once_it_has_more_than_doubled() -> None:

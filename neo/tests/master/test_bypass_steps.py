@@ -2,10 +2,12 @@
 import pytest
 
 from neo.master.serving.reachability.delays import Delays, Excuses
-from neo.master.serving.reachability.slow_storages import IN_DOUBT, TURNED_OFF, UNHEALTHY_COPIES
+from neo.master.serving.reachability.slow_storages import (DRAINED, FEW_COPIES, IN_DOUBT,
+                                                           IN_MAINTENANCE, TURNED_OFF,
+                                                           UNHEALTHY_COPIES)
 from neo.protocol import packets
 from neo.protocol.limits import DELAY_INTERVAL_SHORT
-from neo.protocol.packets import ConditionChanged, SetBypassSlow
+from neo.protocol.packets import ConditionChanged, SetBypassSlow, SetMaintenance
 from neo.protocol.types import ClusterState
 
 from .conversation import begin, finish
@@ -13,10 +15,6 @@ from .machines import PROMPT, Machines
 
 LACKS_FILES = ConditionChanged('files are missing', lacks_files=True)
 STOP = packets.SetClusterState(ClusterState.STOPPING)
-
-
-def has_logged(site: Machines, text: str) -> bool:
-    return any(text in line for line in site.talk.logged)
 
 
 def test_probes_follow_each_other_while_an_upload_excuses_their_delays() -> None:
@@ -31,24 +29,6 @@ def test_probes_follow_each_other_while_an_upload_excuses_their_delays() -> None
         _, request_id = site.storages[0].take(packets.MeasureDelay)
         site.storages[0].say(PROMPT, request_id)
     assert not delays.charge(site.talk.now)
-
-
-def bypass_problem(site: Machines) -> str:
-    node, = [node for node in site.talk.node.announcements.describe_daemons() if node.id == 'S1']
-    problem, = [problem for problem in node.problems if problem.kind == 'bypassed']
-    return problem.text
-
-
-def test_the_position_of_a_bypassed_storage_is_shown_as_soon_as_it_is_reported() -> None:
-    site = Machines()
-    site.make_slow('S1')
-    site.run(1)
-    site.delay(packets.ConfirmComplete, site.reconnect(0))
-    site.run(1)
-    assert 'has not reported yet how far it is behind' in bypass_problem(site)
-    site.resume()
-    site.run(1)
-    assert 'It is 0 s behind' in bypass_problem(site)
 
 
 def test_a_bypassed_storage_is_disconnected_only_once() -> None:
@@ -92,7 +72,7 @@ def test_no_bypass_begins_while_the_primary_suspects_itself() -> None:
     site.stall('M1')
     site.make_slow('S1')
     site.run(1)
-    assert not site.bypassed and has_logged(site, IN_DOUBT)
+    assert not site.bypassed and site.has_logged(IN_DOUBT)
 
 
 def test_a_lasting_obstacle_is_named_rather_than_the_doubt() -> None:
@@ -101,7 +81,7 @@ def test_a_lasting_obstacle_is_named_rather_than_the_doubt() -> None:
     site.stall('M1')
     site.make_slow('S1')
     site.run(1)
-    assert has_logged(site, 'It is not bypassed, because ' + TURNED_OFF)
+    assert site.has_logged('It is not bypassed, because ' + TURNED_OFF)
 
 
 def test_no_bypass_begins_while_another_storage_keeps_a_probe_waiting() -> None:
@@ -110,7 +90,7 @@ def test_no_bypass_begins_while_another_storage_keeps_a_probe_waiting() -> None:
     site.run(2)
     site.make_slow('S1')
     site.run(1)
-    assert not site.bypassed and has_logged(site, IN_DOUBT)
+    assert not site.bypassed and site.has_logged(IN_DOUBT)
 
 
 def test_a_storage_that_is_prompt_again_is_neither_bypassed_nor_awaited_for_its_past() -> None:
@@ -126,7 +106,7 @@ def test_a_storage_that_is_prompt_again_is_neither_bypassed_nor_awaited_for_its_
 
 
 def test_a_storage_is_not_bypassed_for_its_past_together_with_its_neighbor() -> None:
-    site = Machines('db1', 'db1', 'db2')
+    site = Machines('db1', 'db1', 'db2', 'db3')
     site.order(SetBypassSlow(False))
     site.stall('S1', 4)
     site.run(5)
@@ -154,7 +134,7 @@ def test_a_bypass_ends_when_the_copy_is_needed_and_clients_wait_until_it_has_cau
     site.hold_replication(0)
     site.storages[1].say(LACKS_FILES)
     site.run(1)
-    assert not site.bypassed and has_logged(site, 'is no longer bypassed: ' + UNHEALTHY_COPIES)
+    assert not site.bypassed and site.has_logged('is no longer bypassed: ' + UNHEALTHY_COPIES)
     assert site.awaited == {'S1'}
     site.resume()
     site.run(1)
@@ -199,7 +179,7 @@ def test_the_wait_after_a_bypass_does_not_resume_if_the_cured_storage_relapses()
 
 
 def test_clients_wait_only_for_the_slow_one_among_the_storages_that_catch_up() -> None:
-    site = Machines('db1', 'db2', 'db3')
+    site = Machines()
     site.restart_behind(0)
     site.restart_behind(1)
     site.make_slow('S1')
@@ -211,11 +191,11 @@ def test_clients_do_not_wait_for_a_bypassed_storage_when_another_cannot_be_bypas
     site = Machines()
     site.add_spare()
     site.bypass_s1()
-    site.hold_replication(2)
+    site.hold_replication(3)
     site.order(packets.Tweak(('S1',), False))
-    site.make_slow('S3')
+    site.make_slow('S4')
     site.run(1)
-    assert site.bypassed == {'S1'} and site.awaited == {'S3'}
+    assert site.bypassed == {'S1'} and site.awaited == {'S4'}
 
 
 @pytest.mark.parametrize('commit_seconds, is_awaited', [(7, False), (.5, True)])
@@ -258,12 +238,12 @@ def test_without_the_policy_only_the_disks_of_up_to_date_storages_are_spared() -
     site.add_spare()
     site.order(SetBypassSlow(False))
     site.restart_behind(0)
-    for id in 'S1', 'S2', 'S3':
+    for id in 'S1', 'S2', 'S4':
         site.talk.node.delays.of(id).usual = None       # which only a durable probe would learn
     site.run(10)
     assert site.talk.node.delays.of('S1').usual is not None
     assert site.talk.node.delays.of('S2').usual is None
-    assert site.talk.node.delays.of('S3').usual is not None
+    assert site.talk.node.delays.of('S4').usual is not None
 
 
 def test_clients_stop_waiting_for_a_storage_as_soon_as_it_has_caught_up() -> None:
@@ -278,3 +258,68 @@ def test_clients_stop_waiting_for_a_storage_as_soon_as_it_has_caught_up() -> Non
     site.run(1)
     assert (site.table.letters('S1'), site.tables.newest.letters('S1')) == ('OO', 'UU')
     assert not site.awaited
+
+
+def test_with_two_copies_a_slow_storage_is_named_and_awaited() -> None:
+    site = Machines('db1', 'db2')
+    site.make_slow('S1')
+    site.run(2)
+    assert not site.bypassed and site.table.letters('S1') == 'UU'
+    assert site.has_logged('It is not bypassed, because ' + FEW_COPIES)
+    site.restart_behind(0)
+    site.run(1)
+    assert site.awaited == {'S1'}
+
+
+def test_the_status_has_the_total_time_of_a_bypass() -> None:
+    site = Machines()
+    site.bypass_s1()
+    site.run(11)
+    node, = [node for node in site.talk.node.announcements.describe_daemons() if node.id == 'S1']
+    problem, = [problem for problem in node.problems if problem.kind == 'bypassed']
+    seconds, = [figure.value for figure in problem.figures if figure.name == 'total_seconds']
+    assert seconds >= 10 and problem.text.endswith('Total time bypassed: %d s' % seconds)
+
+
+# -- planned work ---------------------------------------------------------------------------------
+def test_maintenance_of_another_machine_ends_a_bypass_and_says_so() -> None:
+    site = Machines()
+    site.bypass_s1()
+    message = site.order(SetMaintenance('db2', 60)).message
+    assert 'If this needs S1, its bypass ends' in message and '`neoctl may-stop S2`' in message
+    site.run(2)
+    assert not site.bypassed and site.table.letters('S1') == 'UU'
+    assert site.has_logged('is no longer bypassed: ' + IN_MAINTENANCE)
+    site.order(SetMaintenance('db2', 0))
+    site.run(1)
+    assert site.bypassed == {'S1'}
+
+
+def test_maintenance_of_the_sick_machine_ends_nothing() -> None:
+    site = Machines()
+    site.bypass_s1()
+    assert 'bypass' not in site.order(SetMaintenance('db1', 60)).message
+    site.run(1)
+    assert site.bypassed == {'S1'}
+
+
+def test_a_bypass_lasts_through_maintenance_while_two_other_copies_remain() -> None:
+    site = Machines('db1', 'db2', 'db3', 'db4')
+    site.bypass_s1()
+    site.order(SetMaintenance('db2', 60))
+    site.run(2)
+    assert site.bypassed == {'S1'}
+    site.storages[2].leave()
+    site.run(2)
+    assert not site.bypassed
+
+
+def test_the_drain_of_another_storage_ends_a_bypass() -> None:
+    site = Machines()
+    site.add_spare()
+    site.bypass_s1()
+    site.hold_replication(3)
+    site.order(packets.Retire(('S2',), False))
+    site.run(2)
+    assert site.has_logged('is no longer bypassed: ' + DRAINED)
+    assert not site.bypassed and site.table.letters('S1') == 'UU'

@@ -1,12 +1,10 @@
-"""A storage records up to which tid its copies are complete, so that a forced start can use them
-(docs/design/slow-machines.md, "The copy stays usable")."""
+"""A storage answers a primary of NEO 2.9 truthfully: that one packs up to the confirmed tid."""
 import pytest
 
 from neo.protocol import limits
-from neo.protocol.packets import (ClusterStateChanged, ConfirmComplete, RemoveAbove, RequestTerm,
-                                  Settle)
+from neo.protocol.packets import (AskBeforeStop, ClusterStateChanged, ConfirmComplete, RemoveAbove,
+                                  RequestTerm, Settle, StorageStops)
 from neo.protocol.types import ClusterState, Cut
-from neo.storage.engine.interface import COMMIT_ABOVE
 
 from .filled import Source, cells, complete, copied, put_in_force
 from .script import CANDIDATE, HISTORY, MASTER_ADDRESS, TTID, Script, record
@@ -26,9 +24,7 @@ def serving(letters: str = 'UUUU') -> Script:
 
 
 def confirm(script: Script, acknowledged: int) -> int:
-    request = script.m.say(ConfirmComplete(acknowledged))
-    script.wait(limits.LAZY_COMMIT)
-    return script.m.answer_to(request).tid
+    return script.m.ask(ConfirmComplete(acknowledged)).tid
 
 
 def end_after_crash(script: Script) -> int:
@@ -44,35 +40,12 @@ def test_a_confirmed_tid_survives_a_crash_although_no_commit_was_seen() -> None:
     assert end_after_crash(script) == 100
 
 
-def test_the_answer_waits_for_the_disk() -> None:
-    script = serving()
-    assert script.m.ask(ConfirmComplete(100)) is None
-    assert end_after_crash(script) == 0
-
-
-def test_the_answer_leaves_with_the_next_commit_and_costs_no_other() -> None:
-    script = serving()
-    script.a.voted(TTID, record(0))
-    commits = script.commits
-    request = script.m.say(ConfirmComplete(100))
-    script.m.lock(TTID, 110)
-    assert script.m.answer_to(request).tid == 100
-    assert script.commits == commits + 1
-
-
-def test_a_confirmation_does_not_hasten_the_commit_of_a_large_change() -> None:
-    script = serving()
-    script.engine.pend(TTID, [record(0, data=bytes(COMMIT_ABOVE + 1))])
-    commits = script.commits
-    script.m.say(ConfirmComplete(100))
-    assert script.commits == commits
-
-
 @pytest.mark.parametrize('acknowledged', [90, 100])
-def test_nothing_new_is_answered_at_once(acknowledged: int) -> None:
+def test_nothing_new_costs_no_commit(acknowledged: int) -> None:
     script = serving()
     confirm(script, 100)
-    assert script.m.ask(ConfirmComplete(acknowledged)).tid == 100
+    commits = script.commits
+    assert confirm(script, acknowledged) == 100 and script.commits == commits
 
 
 def test_a_copy_that_becomes_out_of_date_ends_at_the_confirmed_tid() -> None:
@@ -155,15 +128,12 @@ def test_only_the_primary_is_believed() -> None:
     script = Script(masters=(MASTER_ADDRESS, other_address))
     other = script.join(address=other_address)
     script.m = script.serve()
-    request = other.say(ConfirmComplete(100))
-    script.wait(limits.LAZY_COMMIT)
-    assert other.answer_to(request).tid == 0
+    assert other.ask(ConfirmComplete(100)).tid == 0
 
 
-def test_no_answer_is_sent_to_a_primary_that_is_lost() -> None:
+def test_a_storage_exits_at_once_although_that_primary_wants_to_be_asked() -> None:
     script = serving()
-    script.m.say(ConfirmComplete(100))
-    script.m.leave()
-    del script.parties[script.m.connection]     # a packet for it would raise KeyError
-    script.wait(limits.LAZY_COMMIT)
-    assert end_after_crash(script) == 100
+    script.m.say(AskBeforeStop(True))
+    assert not script.node.before_end()
+    script.act()
+    assert script.m.open and script.m.hears(StorageStops)
