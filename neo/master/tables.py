@@ -384,7 +384,8 @@ class Tables:
         Round(self._node, self, dict.fromkeys(self.present(), packet), kept)
 
     def changed(self, floor: Floor | None) -> TableChanged:
-        """What tells the table in force: one packet for all.  The floor changes only with it."""
-        if self._changed is None:
+        """What tells the table in force: one packet for all."""
+        # A storage that joins with this table gets it before the floor has been updated.
+        if self._changed is None or self._changed.floor != floor:
             self._changed = TableChanged(self.in_force.pack(), floor)
         return self._changed
