@@ -5,7 +5,8 @@ from neo.cluster.monitoring.problems import DATABASE_LOCKED, joined
 from neo.cluster.nodes import events
 from neo.master.node import Master
 from neo.protocol.packets import (ConditionChanged, Digest, DigestRows, Error, Finish, Identify,
-                                  Lock, NodesChanged, RequestTerm, Settle, TakeTtids, WriteTable)
+                                  Lock, NodesChanged, Ping, RequestTerm, Settle, TakeTtids,
+                                  WriteTable)
 from neo.protocol.types import (NO_PACK, Cell, CellState, ClusterState, Copies, ErrorCode, Member,
                                 NodeKind, Protection, Table)
 from neo.protocol.versions import PRESENT
@@ -133,6 +134,12 @@ def write_all(*storages):
     return [written.get(storage) for storage in storages]
 
 
+def answer_pings(*storages):
+    for storage in storages:
+        while storage.hears(Ping):
+            storage.reply(Ping)
+
+
 def running(storages=1, clock=0.0, version=PRESENT, **options):
     """A new cluster that runs, with its storages, whose clocks are ahead by `clock` seconds."""
     talk = Conversation(autostart=storages, **options)
@@ -231,7 +238,10 @@ class Desk:
         """What is said to it, once all storages have written what comes of it."""
         self.admin.heard.clear()
         self.admin.say(packet)
-        write_all(*[storage for storage in self.storages if storage.open])
+        connected = [storage for storage in self.storages if storage.open]
+        write_all(*connected)
+        if not self.admin.hears(type(packet).Answer):
+            answer_pings(*connected)
         return self.admin.take(type(packet).Answer)[0]
 
     def change_primary(self):

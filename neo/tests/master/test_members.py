@@ -210,7 +210,7 @@ def test_joining_does_not_walk_over_the_table():
     client = talk.client()
     assert client.hears(TableChanged)
     assert talk.node.tables.in_force.pack() is packed
-    assert talk.node.tables.changed() is talk.node.tables.changed()
+    assert talk.node.tables.changed(None) is talk.node.tables.changed(None)
     assert len([p for p, _ in storage.heard if type(p) is NodesChanged
                 and any(node.id == client.id for node in p.nodes)]) == 1
 

@@ -9,7 +9,7 @@ from neo.protocol.limits import CANVASS_DELAY_MAX, PENDING_TIME
 from neo.protocol.packets import DiskFull, SetReplicas, Settle
 from neo.protocol.types import ClusterState
 
-from .conversation import grant, report_lock, table, write_all
+from .conversation import answer_pings, grant, report_lock, table, write_all
 from .test_blocking_clients import pass_time
 from .test_masters import MEMBERS, Masters, canvassed
 
@@ -37,6 +37,7 @@ def test_a_table_that_is_written_when_the_time_of_the_last_one_is_up() -> None:
     talk.step(events.Received(admin.connection, SetReplicas(1), 1), events.TimerFired(PENDING))
     assert talk.node.phase == ClusterState.RUNNING
     write_all(*storages)
+    answer_pings(*storages)
     assert admin.take(SetReplicas.Answer)
     assert talk.timers[PENDING] > talk.now + PENDING_TIME - 1
 

@@ -98,6 +98,8 @@ class Timed(Procedure):
                   told=(RowTid(0, last), RowTid(1, last)), history=master.cluster.history)
         self.answers[packets.Settle] = packets.Settle.Answer(last)
         self.answer_all()
+        if master.phase == ClusterState.RECOVERING:
+            self.run(10)                # it waits a moment for absent storages
         assert master.phase == ClusterState.RUNNING
         for storage in self.storages:
             storage.say(packets.PackProgress(table.last_pack, 1000, 0))

@@ -87,6 +87,7 @@ class Script:
     # -- the stage --------------------------------------------------------------------------
     def do_cluster(self, *words):
         options = {name: int(value) for name, _, value in (w.partition('=') for w in words)}
+        options.setdefault('replicas', 0)
         storages = options.pop('storages', 1)
         clients, admins = options.pop('clients', 1), options.pop('admins', 0)
         names = ['M%d' % (i + 1) for i in range(options.pop('masters', 1))]
