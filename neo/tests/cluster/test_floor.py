@@ -73,6 +73,11 @@ def test_it_is_lifted_only_until_three_copies_are_readable() -> None:
     assert floor.floor_of(table, note_of(table, 0, 1, 2, 3)) == Floor((0, 1), False)
 
 
+def test_one_lifted_partition_of_many_is_noted() -> None:
+    table = table_of('UOO ' * 2 * BITS)
+    assert floor.floor_of(table, note_of(table, BITS)) == Floor((BITS,), False)
+
+
 @pytest.mark.parametrize('noted, cuts, lifted', [
     ((), (FORCED,), (0,)), ((FORCED,), (FORCED,), ()), ((), (TRUNCATED,), ()),
     ((), (FORCED, TRUNCATED), (0,)), ((FORCED,), (FORCED, TRUNCATED), ()),

@@ -79,7 +79,7 @@ def test_commits_continue_without_one_storage(machines: str, floor: Floor | None
     site = Machines(*machines.split())
     lose(site, 1)
     assert site.commit() and floor_for_clients(site) == floor
-    assert not site.has_logged('a second copy')
+    assert not site.has_logged('a second copy') and '' not in site.talk.logged
 
 
 def test_growth_waits_for_no_copy_that_it_has_not_had() -> None:
@@ -92,6 +92,13 @@ def test_growth_waits_for_no_copy_that_it_has_not_had() -> None:
     lose(site, 1, 2)
     try_commit(site, 0)
     assert is_unanswered(site.client)
+
+
+def test_two_copies_need_no_note() -> None:
+    site = Machines('db1')
+    site.add_spare()
+    site.order(SetReplicas(1))
+    assert not site.talk.node.notes.read(LIFTED_FLOOR)
 
 
 def test_the_storages_get_the_note_before_the_table() -> None:
@@ -201,6 +208,15 @@ def test_other_partitions_take_commits() -> None:
     site.order(packets.SetPackGc(False))
     commit_to_partition_0(site)
     assert site.client.hears(Finish.Answer)
+
+
+def test_only_a_storage_that_serves_no_commit_is_awaited_although_it_is_silent() -> None:
+    site = one_partition_at_the_floor()
+    site.add_spare()
+    awaits = site.talk.node.floor.awaits
+    assert [id for id in ('S1', 'S2', 'S3', 'S4', 'S5') if awaits(id)] == ['S2', 'S3']
+    site.tables.write(site.table.filled([(0, 'S2')]))
+    assert not awaits('S2')
 
 
 def test_after_a_recovery_at_the_floor_all_commits_wait() -> None:

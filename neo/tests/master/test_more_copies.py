@@ -5,7 +5,7 @@ import pytest
 
 from neo.cluster.monitoring.health import MORE_COPIES
 from neo.cluster.notes.declared import REPLICAS_DECIDED
-from neo.master.serving.copies.more_copies import POLL
+from neo.master.serving.copies.more_copies import POLL, TIMER, MoreCopies
 from neo.protocol import packets
 from neo.protocol.packets import SetReplicas
 from neo.protocol.types import CellState, ClusterState, DiskUse, Floor, RowCopy
@@ -13,6 +13,7 @@ from neo.protocol.versions import NEO_2_9
 
 from .conversation import Party
 from .machines import Machines
+from .test_pending import primary
 
 GiB = 1 << 30
 
@@ -79,13 +80,19 @@ def test_it_waits_until_all_storages_run_this_release(version: int | None) -> No
     assert site.table.letters('S3') == 'UU'
 
 
-def test_it_waits_for_an_absent_master() -> None:
-    site = upgraded()
-    site.delay(packets.WriteTable)
-    for masters, replicas in (['M1', 'M2'], 1), (['M1'], 2):
-        site.tables.in_force = site.table.with_masters(masters)
-        site.run(POLL)
-        assert site.tables.newest.replicas == replicas
+@pytest.mark.parametrize('is_absent, replicas', [(True, 0), (False, 1)])
+def test_it_waits_for_an_absent_master(is_absent: bool, replicas: int) -> None:
+    talk, _ = primary()
+    node = talk.node
+    for storage in node.members.storages.values():
+        storage.data.topology = storage.id
+    masters = [node.id, *[fellow.peer.id for fellow in node.fellows.reached()]]
+    node.tables.in_force = node.tables.in_force.with_masters(masters + ['M9'] * is_absent)
+    MoreCopies(node, node.members, node.tables, node.storages, node.notes, node.floor,
+               node.serving.kept_cells, node.serving.rebuilding.room, True).table_changed()
+    talk.act()
+    talk.fire(TIMER)
+    assert node.tables.newest.replicas == replicas
 
 
 def test_it_waits_for_a_pending_table_and_for_the_end_of_a_restore() -> None:
@@ -151,9 +158,11 @@ def test_three_copies_are_made_only_once() -> None:
 
 def test_rebuilt_copies_become_ordinary_ones() -> None:
     site = upgraded()
+    site.order(packets.SetPolicy('rebuild-after', 900))
     rows = [dict.fromkeys(('S1', 'S2', 'S3'), CellState.UP_TO_DATE)] * 2
     table = site.table.next(rows=rows)
-    site.change_table(table.with_rebuild(table.rebuild._replace(
-        stand_ins=(RowCopy(0, 'S3'),))))
-    site.run(1)
-    assert site.table.replicas == 2 and not site.table.rebuild.stand_ins
+    site.tables.base = site.tables.in_force = table.with_rebuild(
+        table.rebuild._replace(stand_ins=(RowCopy(0, 'S3'),)))
+    assert site.table.rebuild.stand_ins
+    site.talk.fire(TIMER)
+    assert site.tables.newest.replicas == 2 and not site.tables.newest.rebuild.stand_ins
