@@ -15,8 +15,7 @@ from neo.cluster.table import floor
 from neo.cluster.table.partition_table import PartitionTable
 from neo.commands.summary import summary_lines
 from neo.protocol.limits import MAX_PARTITIONS, NOTE_NUMBERS
-from neo.protocol.types import (NO_PACK, Address, Cell, CellState, Cut, Floor, NodeKind, NodeState,
-                                Table)
+from neo.protocol.types import NO_PACK, Address, Cell, CellState, Cut, Floor, NodeKind, Table
 from neo.setup.install import restarts
 
 from .test_health import described
@@ -181,12 +180,8 @@ def test_a_machine_with_two_of_three_copies_restarts_only_with_a_pause() -> None
     assert restarts.obstacle(description, two, may_pause=True) is None
 
 
-@pytest.mark.parametrize('is_bypassed, state, may_restart', [
-    (False, NodeState.RUNNING, False), (True, NodeState.RUNNING, True),
-    (True, NodeState.DOWN, False)])
-def test_a_restart_counts_on_a_bypassed_storage_only_if_that_can_return(
-        is_bypassed: bool, state: NodeState, may_restart: bool) -> None:
+def test_a_restart_does_not_count_on_a_bypassed_storage() -> None:
     description = site(behind='S3')
-    change(description, 'S3', state=state, problems=(BYPASSED.problem(seconds=15),) * is_bypassed)
+    change(description, 'S3', problems=(BYPASSED.problem(seconds=15),))
     why = restarts.obstacle(description, nodes_of(description, 'S1'), may_pause=True)
-    assert (why is None) == may_restart
+    assert 'commits would wait' in str(why)
