@@ -20,8 +20,8 @@ def has_floor(table: PartitionTable) -> bool:
 
 
 def floor_of(table: PartitionTable, noted: LiftedFloor | None) -> Floor | None:
-    """Return the floor of a committed table.  Without the note, it applies to all partitions, so a
-    lost note can delay commits, but cannot leave them on one disk."""
+    """Return the floor of a committed table.  It is lifted only where the note says so, or after a
+    forced start that the note does not account for."""
     if not has_floor(table):
         return None
     noted = noted or LiftedFloor('', ())

@@ -135,6 +135,27 @@ def test_without_the_room_it_warns_until_the_volume_is_enlarged(machines: str, k
     assert site.table.replicas == replicas + 1 and not site.problems
 
 
+def test_a_growth_makes_two_copies_if_only_these_fit() -> None:
+    site = Servers('db1')
+    site.storages[0].say(packets.DiskUseChanged(DiskUse(100 * GiB, 90 * GiB, 10 * GiB)))
+    for size in 9 * GiB, 9 * GiB:
+        site.add_spare()
+        site.storages[-1].say(packets.DiskUseChanged(DiskUse(size, size, 0)))
+    site.run(POLL)
+    assert site.table.replicas == 1
+    problem, = site.problems
+    assert 'keeps only two copies, because S2' in problem
+
+
+def test_a_choice_on_one_machine_does_not_prevent_its_growth() -> None:
+    site = Servers('db1')
+    site.order(SetReplicas(0))
+    site.run(1)
+    site.add_spare()
+    site.run(1)
+    assert site.table.replicas == 1
+
+
 @pytest.mark.parametrize('has_three', [False, True])
 def test_set_replicas_is_for_good(has_three: bool) -> None:
     site = upgraded()

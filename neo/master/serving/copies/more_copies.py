@@ -56,12 +56,14 @@ class MoreCopies:
     def _review(self) -> None:
         self.problem = ''
         table = self._tables.in_force
-        if has_floor(table):
-            keep_number(self._notes)
-        if self._notes.read(REPLICAS_DECIDED):
-            return
         ids = self._storages.staying(table.leaving)
         replicas = default_replicas(map(self._members.machine_of, ids))
+        if has_floor(table):
+            keep_number(self._notes)
+        elif not replicas:              # a choice on one machine must not prevent its growth
+            self._notes.put(REPLICAS_DECIDED)
+        if self._notes.read(REPLICAS_DECIDED):
+            return
         if replicas <= table.replicas:
             return                      # a further storage comes with another table
         if self._may_begin(table, ids):
@@ -79,22 +81,27 @@ class MoreCopies:
             return False
         return all(peer.version >= NEO_3_0 for peer in reached.values())
 
-    def _begin(self, table: PartitionTable, replicas: int) -> None:
+    def _begin(self, table: PartitionTable, most: int) -> None:
+        """Raise the number of replicas as far as there is room, or report who lacks it."""
         homes = self._storages.takers(table.leaving)
-        wanted = balance.tweak(table.amended(replicas=replicas), homes, table.leaving,
-                               self._storages.disk_sizes(homes))
+        sizes = self._storages.disk_sizes(homes)
         room = self._room(table, list(homes))
-        cramped = [id for id in homes
-                   if max(0.0, room[id]) < len(wanted.rows_of(id)) - len(table.rows_of(id))]
-        if cramped:
-            copies = 'two copies' if table.replicas else 'one copy'
-            self.problem = as_reason(NO_ROOM % (
-                copies, ', '.join(map(self._members.describe, cramped)), table.replicas))
-            return
+        for replicas in range(most, table.replicas, -1):
+            wanted = balance.tweak(table.amended(replicas=replicas), homes, table.leaving, sizes)
+            cramped = [id for id in homes
+                       if max(0.0, room[id]) < len(wanted.rows_of(id)) - len(table.rows_of(id))]
+            if not cramped:
+                self._write(table, wanted)
+                return
+        copies = 'two copies' if table.replicas else 'one copy'
+        self.problem = as_reason(NO_ROOM % (
+            copies, ', '.join(map(self._members.describe, cramped)), table.replicas))
+
+    def _write(self, table: PartitionTable, wanted: PartitionTable) -> None:
         after = self._kept_cells.keep(table, wanted)
         if after.rebuild.stand_ins:     # they are ordinary copies now, as after `neoctl tweak`
             after = after.with_rebuild(after.rebuild._replace(stand_ins=()))
-        self._node.log('the site keeps %d copies from now on. %s', replicas + 1,
+        self._node.log('the site keeps %d copies from now on. %s', after.replicas + 1,
                        moves_text(table, after))
         self._floor.prepare_replicas(after)
         self._tables.write(after)
