@@ -7,7 +7,7 @@ import pytest
 
 from ..storage.engine.mysql.mysql import MysqlEngine
 from ..storage.engine.mysql.mysql_space import FULL, KEPT
-from .needs import need_root
+from .needs import need_program, need_root
 from .servers.mariadb import MariaDB
 
 
@@ -82,6 +82,36 @@ class Volume(SmallDisk):
     def close(self):
         self.unmount()
         super().close()
+
+
+class ThinVolume(SmallDisk):
+    """An ext4 whose blocks come from a pool, so that its writes can fail in the kernel."""
+
+    def __init__(self, directory, size):
+        need_program('mkfs.ext4')
+        self._pool = SmallDisk(os.path.join(directory, 'pool'), 2 * size)
+        self._size = size
+        self.folder = os.path.join(directory, 'volume')
+        os.mkdir(self.folder)
+        image = os.path.join(self._pool.folder, 'image')
+        with open(image, 'wb') as file:
+            file.truncate(size)
+            subprocess.run(['mkfs.ext4', '-q', '-b', '4096', '-E', 'lazy_itable_init=0', image],
+                           check=True)
+            os.posix_fallocate(file.fileno(), 0, size)      # the metadata can always be written
+        self._mount('-o', 'loop', image, self.folder)
+        subprocess.run(['fstrim', self.folder], check=True)
+
+    def lose_writes(self):
+        """Have another program sync the volume while the pool is full."""
+        found = os.statvfs(self._pool.folder)
+        self._pool.resize((found.f_blocks - found.f_bavail) * found.f_frsize)
+        assert subprocess.run(['sync', '-f', self.folder], capture_output=True).returncode
+        self._pool.resize(2 * self._size)
+
+    def close(self):
+        super().close()
+        self._pool.close()
 
 
 class Elsewhere(MariaDB):

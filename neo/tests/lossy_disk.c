@@ -4,9 +4,11 @@
  * stands for what the kernel has in memory.  In the folder LOSSY_DISK is what the disk has.  Which
  * bytes the disk lacks is in FILE.dirty beside it, for the next process too.  fsync copies them; when
  * it fails, as it does while LOSSY_DISK/fails is there, they count as clean, as they do for Linux.
- * With LOSSY_STOP=N the process ends before its N-th such call; with LOSSY_FAIL=N its N-th sync fails.
+ * With LOSSY_STOP=N the process ends before its N-th such call; with LOSSY_FAIL=N its N-th sync fails,
+ * and with LOSSY_FAIL_WRITE=N its N-th pwrite.  The file LOSSY_DISK.failed then has the path.
  * The names of large values' files and directories have a NAME.unnamed until their parent is synced.
- * With LOSSY_NAMES all new names do, and a removed or replaced file stays as NAME.former until then.
+ * With LOSSY_NAMES all new names do, and a removed or replaced file stays as NAME.removed until then.
+ * A file that is renamed to a new name has a NAME.moved until then, which holds its previous path.
  * With LOSSY_PAUSE the process stops itself before each sync, unlink and rename, and with
  * LOSSY_PAUSE=writes before each write too.  A rename counts and fails like a sync.
  */
@@ -26,7 +28,7 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
-static long calls, syncs;
+static long calls, syncs, writes;
 /* Large values are written while another thread syncs them. */
 static pthread_mutex_t turn = PTHREAD_MUTEX_INITIALIZER;
 
@@ -39,11 +41,26 @@ static void pause_before(int is_write)
         raise(SIGSTOP);
 }
 
-static int is_failing(void)
+static void put(const char *path, const char *text)
 {
-    const char *fail = getenv("LOSSY_FAIL");
-    return fail && ++syncs == atol(fail);
+    int descriptor = creat(path, 0600);
+    if (syscall(SYS_write, descriptor, text, strlen(text)) < 0)
+        abort();
+    close(descriptor);
 }
+
+static int is_due(const char *variable, long *count, const char *path)
+{
+    const char *number = getenv(variable);
+    char mark[PATH_MAX];
+    if (!number || ++*count != atol(number))
+        return 0;
+    snprintf(mark, sizeof mark, "%s.failed", getenv("LOSSY_DISK"));
+    put(mark, path);
+    return 1;
+}
+
+static int is_failing(const char *path) { return is_due("LOSSY_FAIL", &syncs, path); }
 
 /* Return whether `path` is one of the files, and put its path on the disk into `there`. */
 static int on_disk(const char *path, char *there, const char *suffix)
@@ -94,6 +111,12 @@ static void note(int fd, long long start, long long size)
 ssize_t pwrite64(int fd, const void *data, size_t size, off64_t start)
 {
     REAL(pwrite64);
+    char path[PATH_MAX];
+    if (getenv("LOSSY_FAIL_WRITE") && watched(fd, path, "")
+            && is_due("LOSSY_FAIL_WRITE", &writes, path)) {
+        errno = EIO;
+        return -1;
+    }
     pthread_mutex_lock(&turn);
     note(fd, start, size);
     ssize_t written = real(fd, data, size, start);
@@ -157,7 +180,7 @@ int open64(const char *path, int flags, ...)
 static int sync_names(char *directory)
 {
     glob_t found;
-    if (!glob(strcat(directory, "/*.{unnamed,former}"), GLOB_BRACE, NULL, &found)) {
+    if (!glob(strcat(directory, "/*.{unnamed,removed,moved}"), GLOB_BRACE, NULL, &found)) {
         for (size_t i = 0; i < found.gl_pathc; i++)
             unlink(found.gl_pathv[i]);
         globfree(&found);
@@ -175,23 +198,29 @@ static int sync_file(int fd)
     snprintf(path, sizeof path, "%.*s", (int)(strlen(dirty) - 6), dirty);
     snprintf(fails, sizeof fails, "%s/fails", getenv("LOSSY_DISK"));
     pause_before(0);
-    if (!access(fails, F_OK) || is_failing()) {
+    if (!access(fails, F_OK) || is_failing(path)) {
         unlink(dirty);
         errno = EIO;
         return -1;
     }
     if (S_ISDIR(there.st_mode))
         return sync_names(path);
+    /* Only if needed: closing another descriptor would release SQLite's locks. */
+    char link[64];
+    snprintf(link, sizeof link, "/proc/self/fd/%d", fd);
+    int source = fcntl(fd, F_GETFL) & (O_WRONLY | O_DIRECT) ? open(link, O_RDONLY) : fd;
     int ranges = open(dirty, O_RDONLY), disk = open(path, O_WRONLY | O_CREAT, 0600);
     while (ranges >= 0 && read(ranges, &range, sizeof range) == sizeof range) {
         char *data = malloc(range.size);
-        ssize_t size = pread64(fd, data, range.size, range.start);
+        ssize_t size = pread64(source, data, range.size, range.start);
         if (size < 0 || syscall(SYS_pwrite64, disk, data, size, range.start) != size)
             abort();
         free(data);
     }
     if (ftruncate(disk, there.st_size))
         abort();
+    if (source != fd)
+        close(source);
     close(ranges);
     close(disk);
     unlink(dirty);
@@ -211,10 +240,10 @@ int fdatasync(int fd) { return fsync(fd); }
 /* Take the name `path` from its file on the disk. */
 static void unname(const char *path)
 {
-    char there[PATH_MAX], former[PATH_MAX];
+    char there[PATH_MAX], removed[PATH_MAX];
     on_disk(path, there, "");
-    on_disk(path, former, ".former");
-    if (getenv("LOSSY_NAMES") && link(there, former) && errno != EEXIST && errno != ENOENT)
+    on_disk(path, removed, ".removed");
+    if (getenv("LOSSY_NAMES") && link(there, removed) && errno != EEXIST && errno != ENOENT)
         abort();
     unlink(there);
     unlink(strcat(there, ".dirty"));
@@ -231,16 +260,30 @@ int unlink(const char *path)
     return real(path);
 }
 
+int link(const char *source, const char *target)
+{
+    REAL(link);
+    char from[PATH_MAX], to[PATH_MAX];
+    int result = real(source, target);
+    if (!result && getenv("LOSSY_NAMES") && on_disk(source, from, "") && on_disk(target, to, "")) {
+        real(from, to);
+        close(creat(strcat(to, ".unnamed"), 0600));
+    }
+    return result;
+}
+
 int rename(const char *source, const char *target)
 {
     REAL(rename);
-    char from[PATH_MAX], to[PATH_MAX];
+    char from[PATH_MAX], to[PATH_MAX], mark[PATH_MAX];
     if (getenv("LOSSY_NAMES") && on_disk(source, from, "") && on_disk(target, to, "")) {
         pause_before(0);
-        if (is_failing()) {
+        if (is_failing(to)) {
             errno = EIO;
             return -1;
         }
+        if (access(target, F_OK) && on_disk(target, mark, ".moved"))
+            put(mark, from + strlen(getenv("LOSSY_DISK")) + 1);
         unname(target);
         real(from, to);
         real(strcat(from, ".dirty"), strcat(to, ".dirty"));
