@@ -420,7 +420,7 @@ def test_a_checkpoint_that_did_not_end(path, tmp_path):
 # -- kill -9 --------------------------------------------------------------------------------
 def check_written(path, told):
     """All that the writer told is there, and nothing half."""
-    engine = SqliteEngine(path)
+    engine = SqliteEngine(path, reserve=0)
     last = engine.last_tid()
     assert all(locked == (last, last, last, (0, last % 7)) for locked in engine.locked())
     assert dict(engine.told()).get(0, 0) in (last, last - 1) and last >= told

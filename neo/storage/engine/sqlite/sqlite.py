@@ -33,7 +33,7 @@ from .sqlite_files import REWRITE, left_behind
 from .sqlite_large import CLAIMED, STATE, URGENT, LargeValues, is_in_file, size_in_files
 from .sqlite_matching import check_matching
 from .sqlite_opening import (APPLICATION_ID, DIALECT, check_file, check_leftovers, ids_of, is_busy,
-                             is_full, uri_of)
+                             is_failed_write, is_full, uri_of)
 from .sqlite_pricing import PRICING
 from .sqlite_tables import TOGETHER, Tables, insert_together
 
@@ -136,6 +136,7 @@ class SqliteEngine(SqlEngine):
                                ' later commits. Delete it once it is no longer needed',
                                name, self.path)
         except BaseException as error:
+            file.note_failure(error)
             self.close()
             if isinstance(error, (sqlite3.Error, OSError)):
                 raise explain(self.path, error) from error
@@ -182,8 +183,11 @@ class SqliteEngine(SqlEngine):
 
     def _failure(self, error):
         """What to raise for an error after which nothing is certain."""
-        with suppress(OSError):
-            self._file.check_files()         # which may be the cause
+        try:
+            with suppress(OSError):
+                self._file.check_files()         # which may be the cause
+        finally:
+            self._file.note_failure(error)
         explained = explain(self.path, error)
         if getattr(error, 'sqlite_errorcode', None) == sqlite3.SQLITE_FULL:
             space = self._space.space()
@@ -195,7 +199,7 @@ class SqliteEngine(SqlEngine):
 
     def _harmless(self, error):
         code = (getattr(error, 'sqlite_errorcode', None) or 0) & 0xff
-        return code in HARMLESS and not is_full(error)
+        return code in HARMLESS and not is_full(error) and not is_failed_write(error)
 
     def _survives(self, error):
         if not super()._survives(error):

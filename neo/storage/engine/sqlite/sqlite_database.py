@@ -3,6 +3,7 @@
 import logging
 import os
 import sqlite3
+import sys
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
@@ -15,8 +16,8 @@ from ..interface import CorruptFile, Engine, EngineError
 from ..reserved_space import Reserve
 from .sqlite_files import RESCUE_TIMEOUT, REWRITE, Files, Watermark, close_later
 from .sqlite_matching import check_matching, forget_lost_log
-from .sqlite_opening import (check_file, check_ids, create_file, is_busy, is_full, renew_log,
-                             uri_of, version_of)
+from .sqlite_opening import (check_file, check_ids, create_file, is_busy, is_failed_write, is_full,
+                             renew_log, uri_of, version_of)
 from .sqlite_sharing import Gate, SharedLog
 from .sqlite_snapshots import SqliteSnapshots
 
@@ -42,6 +43,9 @@ def explain(path: str, error: BaseException) -> EngineError:
     code = (getattr(error, 'sqlite_errorcode', None) or 0) & 0xff
     if is_full(error):
         return EngineError('%s: the disk is full' % path)
+    if is_failed_write(error):
+        return EngineError('%s: %s: the disk has failed to write. The kernel log may say why'
+                           % (path, error))
     if code in (sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB):
         return CorruptFile('%s is corrupted: %s' % (path, error))
     if code == sqlite3.SQLITE_CANTOPEN and os.path.exists(path) and not os.access(path, os.R_OK):
@@ -50,12 +54,13 @@ def explain(path: str, error: BaseException) -> EngineError:
 
 
 @contextmanager
-def _unless_full() -> Iterator[None]:
-    """Postpone a checkpoint that does not fit on the disk: its commits are safe in the log."""
+def _unless_refused() -> Iterator[None]:
+    """Postpone a checkpoint that does not fit on the disk, or that meets a lock.  Its commits are
+    safe in the log, and the next checkpoint copies the same pages."""
     try:
         yield
     except sqlite3.Error as error:
-        if not is_full(error):
+        if not is_full(error) and not is_busy(error):
             raise
 
 
@@ -67,6 +72,7 @@ class Database:
         self._engine, self._large_path = engine, large_path
         self.path, self.settings = path, settings
         self.failed = ''                    # why nothing may be committed any more
+        self._keeps_log = False             # no checkpoint may run, not even at the close
         self.large_log = 0                  # bytes that large commits have added since a checkpoint
         self.connection: Any = None
         self.space: Any = None
@@ -119,7 +125,7 @@ class Database:
         try:
             self.connection = _connect(self.path, settings, wait, shared=True)
         except sqlite3.Error as error:
-            if is_busy(error):
+            if is_busy(error) or is_failed_write(error):
                 raise
             self._keep_private(settings, wait)          # raises any other problem again
             self._warn_unshared('the disk is full' if is_full(error) else
@@ -156,6 +162,16 @@ class Database:
         return self._own_readers[-1]
 
     # -- closing ----------------------------------------------------------------------------
+    def note_failure(self, error: BaseException) -> None:
+        """After a failed write, leave the log to the next process, which copies all of it.
+
+        A checkpoint that a reader has cut short syncs nothing, yet SQLite never copies its pages
+        again.  If the disk has lost them, only one sync reports that.  The checkpoint after it
+        would succeed, and discard the log with the only durable copy of those pages."""
+        if is_failed_write(error) or isinstance(error, OSError):
+            self._keeps_log = True
+            self.failed = self.failed or str(explain(self.path, error))
+
     def close(self) -> None:
         self._exclude_readers()
         try:
@@ -168,7 +184,7 @@ class Database:
             # First, so that it is not that of another process, and there is room for the log.
             self.space.close()
             self.space = None
-        if self._log is not None and self._files is not None:
+        if self._files is not None and not self._keeps_log:
             self._remove_log()
         self._disconnect()
 
@@ -180,6 +196,8 @@ class Database:
 
     def _disconnect(self) -> None:
         """Roll back what was not committed."""
+        if self._keeps_log and self.connection is not None:
+            _skip_last_checkpoint(self.connection)
         for opened in self._files, self.connection, self._log, self._gate, self._watermark:
             if opened is not None:
                 opened.close()
@@ -235,11 +253,17 @@ class Database:
         return ''
 
     def _remove_log(self) -> None:
-        """Do what SQLite does at the end only if no reader is left."""
-        with suppress(sqlite3.Error, OSError):      # the next start finds the log then
-            if self._log.empty():
+        """SQLite does this at the end only if no reader is left, and reports no error."""
+        try:
+            if self._log is None:
+                self._move_log()
+            elif self._log.empty():
                 os.unlink(self.path + '-wal')
                 os.unlink(self.path + '-shm')
+        except (sqlite3.Error, OSError) as error:
+            self.note_failure(error)
+            if self._keeps_log:
+                LOGGER.error('%s. The last commits stay in %s-wal', self.failed, self.path)
 
     def check_files(self) -> None:
         """Raise EngineError if a restart would not find the next commit."""
@@ -261,6 +285,7 @@ class Database:
         except (sqlite3.Error, OSError) as error:
             self.failed = ('%s or its write-ahead log was removed or replaced while in use, and'
                            ' could not be saved: %s' % (self.path, error))
+            self.note_failure(error)
         finally:
             files.close()
         raise EngineError(self.failed)
@@ -294,8 +319,11 @@ class Database:
         the next transaction."""
         if self._log is None:
             self._write_files('COMMIT')
+            is_due = self._files is not None and self._files.log_uses(CHECKPOINT_AFTER)
         else:
-            self._write_shared(self._log.commit, begins=not is_awaited)
+            is_due = self._write_shared(self._log.commit, begins=not is_awaited)
+        if is_due:
+            self._checkpoint()
         if self._watermark is not None and self._files is not None:
             self._files.mark(self._watermark, number)
 
@@ -314,41 +342,50 @@ class Database:
             return 0
 
     def empty_log(self) -> None:
-        with _unless_full():
+        self._checkpoint()
+        self.large_log = 0
+
+    def _checkpoint(self) -> None:
+        with _unless_refused():
             if self._log is None:
                 self._write_files('PRAGMA wal_checkpoint(PASSIVE)')
             else:
                 self._write_shared(self._log.checkpoint)
-        self.large_log = 0
 
     def cut_log(self) -> None:
         """Also discard the old pages in the log, which may hold pruned metadata."""
-        with _unless_full():
+        with _unless_refused():
             if self._log is None:
                 self._write_files('PRAGMA wal_checkpoint(TRUNCATE)')
             else:
                 self._write_shared(self._log.empty)
         self.large_log = 0
 
-    def _write_shared(self, write: Callable[[], object], begins: bool = True) -> None:
+    def _write_shared(self, write: Callable[[], object], begins: bool = True) -> Any:
         """Call a method of the SharedLog that ends the transaction, and begin the next one."""
-        self.check_files()
+        self._check_writable()
         try:
-            write()
+            result = write()
         finally:
             if self._files is not None:
                 self._files.written()
         if begins:
             self._log.begin()
+        return result
 
     def _write_files(self, statement: str) -> Any:
-        """Execute a statement that may run a checkpoint."""
-        self.check_files()
+        """Execute a commit or a checkpoint."""
+        self._check_writable()
         try:
             return self.connection.execute(statement).fetchall()
         finally:
             if self._files is not None:
                 self._files.written()
+
+    def _check_writable(self) -> None:
+        if self.failed:
+            raise EngineError(self.failed)
+        self.check_files()
 
     def unused(self) -> int:
         return self._pragma('freelist_count') * self._pragma('page_size')
@@ -358,6 +395,15 @@ class Database:
 
     def _pragma(self, name: str) -> int:
         return int(self.connection.execute('PRAGMA ' + name).fetchone()[0])
+
+
+def _skip_last_checkpoint(connection: sqlite3.Connection) -> None:
+    """Call this right before closing the connection."""
+    with suppress(sqlite3.ProgrammingError):        # it is closed already
+        if sys.version_info >= (3, 12):
+            connection.setconfig(sqlite3.SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE)
+        else:
+            connection.interrupt()      # ends the checkpoint before its first page
 
 
 def check_not_replaced(path: str, before: os.stat_result) -> None:
@@ -401,8 +447,7 @@ def _connect(path: str, settings: dict[str, str], wait: float,
         # Erase deleted rows only in pages that are written anyway.  `shrink` drops the free pages.
         execute('PRAGMA secure_delete = FAST')
         execute('PRAGMA journal_size_limit = %d' % LOG_KEPT)
-        page_size, = execute('PRAGMA page_size').fetchone()
-        execute('PRAGMA wal_autocheckpoint = %d' % (CHECKPOINT_AFTER // page_size))
+        execute('PRAGMA wal_autocheckpoint = 0')        # SQLite ignores the errors of its own
     except BaseException:
         connection.close()
         raise

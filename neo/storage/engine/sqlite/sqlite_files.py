@@ -101,6 +101,9 @@ class Log(OpenFile):
     """The write-ahead log.  A commit must not `stat` it: since Linux 6.13, the next write would get
     a new timestamp, which can cost the fsync another write to the disk."""
 
+    HEADER = struct.Struct('>8xI4x8s8x')        # page size, salt
+    FRAME_HEADER = struct.Struct('>8x8s8x')     # salt
+
     def __init__(self, path: str) -> None:
         super().__init__(path, os.O_RDONLY)     # SQLite holds no locks on the log
         self.written = self.size()
@@ -109,6 +112,19 @@ class Log(OpenFile):
 
     def size(self) -> int:
         return os.lseek(self.descriptor, 0, os.SEEK_END)
+
+    def uses(self, size: int) -> bool:
+        """Return whether it has so many bytes of pages.  The file of a reused log is longer, but
+        the frames that are left from its earlier use have another salt."""
+        if self.written < size:
+            return False
+        page_size, salt = self.HEADER.unpack(os.pread(self.descriptor, self.HEADER.size, 0))
+        if not page_size:
+            return False
+        frames_before = size // page_size - 1
+        offset = self.HEADER.size + frames_before * (self.FRAME_HEADER.size + page_size)
+        found = os.pread(self.descriptor, self.FRAME_HEADER.size, offset)
+        return len(found) == self.FRAME_HEADER.size and self.FRAME_HEADER.unpack(found) == (salt,)
 
     def is_in_place(self) -> bool:
         try:
@@ -171,6 +187,9 @@ class Files:
 
     def inodes(self) -> list[int]:
         return [file.seen.st_ino for file in (self._file, self._log) if file is not None]
+
+    def log_uses(self, size: int) -> bool:
+        return self._log is not None and self._log.uses(size)
 
     def written(self) -> None:
         """Note what SQLite has written: with a log, only a checkpoint changes the file."""

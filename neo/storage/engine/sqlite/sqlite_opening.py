@@ -17,6 +17,9 @@ from .sqlite_files import left_behind, lock_log
 
 APPLICATION_ID = 0x4E454F53         # "NEOS": tells our files from those of other applications
 PAGE_SIZE = 8 * KiB
+FAILED_WRITES = (sqlite3.SQLITE_IOERR_WRITE, sqlite3.SQLITE_IOERR_FSYNC,
+                 sqlite3.SQLITE_IOERR_DIR_FSYNC, sqlite3.SQLITE_IOERR_TRUNCATE,
+                 sqlite3.SQLITE_IOERR_DELETE)
 OID_INDEX = 'sqlite_autoindex_obj_1'
 HAS_ROW = ('EXISTS (SELECT 1 FROM obj AS it NOT INDEXED'
            ' WHERE it.rowid = obj.rowid AND it.oid = obj.oid AND it.tid = obj.tid)')
@@ -82,6 +85,12 @@ def is_full(error: BaseException) -> bool:
 def is_busy(error: BaseException) -> bool:
     code = (getattr(error, 'sqlite_errorcode', None) or 0) & 0xff
     return code in (sqlite3.SQLITE_BUSY, sqlite3.SQLITE_LOCKED) or type(error) is BlockingIOError
+
+
+def is_failed_write(error: BaseException) -> bool:
+    """Return whether the disk may lack something that SQLite has written, now or earlier.  That
+    includes a sync that fails for lack of space, which `is_full` does not."""
+    return getattr(error, 'sqlite_errorcode', None) in FAILED_WRITES
 
 
 def _renew_log(path: str) -> None:

@@ -131,7 +131,6 @@ class SharedLog:
         self._page_size, = connection.execute('PRAGMA page_size').fetchone()
         self._interval = self._due = interval
         self._limit = limit
-        connection.execute('PRAGMA wal_autocheckpoint = 0')
         self._wait_for(SHORT_WAIT)
         self._index = os.open(path + '-shm', os.O_RDWR | os.O_CLOEXEC)
         self._stamp: bytes | None = os.pread(self._index, STAMP, 0)     # after the last commit
@@ -175,14 +174,13 @@ class SharedLog:
                 if waited > LONG_WAIT:
                     self._stop_readers()
 
-    def commit(self) -> None:
+    def commit(self) -> bool:
+        """Return whether a checkpoint is due."""
         self._connection.execute('COMMIT')
         header = os.pread(self._index, FRAMES_AT + 4, 0)
         self._stamp = header[:STAMP]
-        if int.from_bytes(header[FRAMES_AT:], sys.byteorder) * self._page_size >= self._due:
-            # The commit has succeeded.  As with SQLite's own checkpoints, the next one tries again.
-            with suppress(sqlite3.Error):
-                self.checkpoint()
+        frames = int.from_bytes(header[FRAMES_AT:], sys.byteorder)
+        return bool(frames * self._page_size >= self._due)
 
     def checkpoint(self) -> None:
         """Copy the log into the file so that it can be reused, unless readers take too long."""
