@@ -6,16 +6,19 @@ from collections.abc import Collection, Iterator
 from contextlib import contextmanager, suppress
 from stat import S_ISDIR
 from typing import cast
+from weakref import WeakValueDictionary
 
 from ...disk import make_directories, makedirs_as_owner, open_as_owner
 from .file_locks import FileLocks
 from .interface import UNFINISHED, Listed, Medium, NewFile, Stream
-from .syncing import fsync_paths, start_writeback
+from .syncing import Batch, fsync_paths, start_writeback
 
 
 class LocalFile(NewFile):
 
-    def __init__(self, folder: str) -> None:
+    def __init__(self, folder: str, batch: Batch) -> None:
+        self.batch = batch
+        self.is_kept_open = False       # after `finish`
         self.path, self.name = os.path.join(folder, UNFINISHED + os.urandom(8).hex()), ''
         self._file = open(self.path, 'xb', opener=open_as_owner)
 
@@ -30,12 +33,21 @@ class LocalFile(NewFile):
         os.fsync(self._file.fileno())
 
     def finish(self, name: str) -> None:
-        self._file.close()
+        self._file.flush()
+        self.is_kept_open = self.batch.may_stay_open.acquire(blocking=False)
+        if not self.is_kept_open:
+            self._file.close()
         self.name = name
+
+    def close(self) -> None:
+        if self.is_kept_open:
+            self.is_kept_open = False
+            self.batch.may_stay_open.release()
+        self._file.close()
 
     def discard(self) -> None:
         with suppress(OSError):         # a full disk refuses again what it has refused
-            self._file.close()
+            self.close()
         with suppress(FileNotFoundError):
             os.remove(self.path)
 
@@ -47,6 +59,7 @@ class LocalMedium(Medium):
         self.path, self.coordination = path, FileLocks(path)
         self.location = '%s:%s' % (socket.gethostname(), os.path.abspath(path))
         self._prefix = os.path.join(path, '')
+        self._batches = WeakValueDictionary[str, Batch]()       # by folder, while it has new files
 
     def local_path(self, name: str) -> str:
         return self._prefix + name if name else self.path
@@ -85,10 +98,17 @@ class LocalMedium(Medium):
 
     def create(self, folder: str = '', name: str | None = None) -> LocalFile:
         try:
-            return LocalFile(self.local_path(folder))
+            return self._create(folder)
         except FileNotFoundError:
             self._make_folder(folder)
-            return LocalFile(self.local_path(folder))
+            return self._create(folder)
+
+    def _create(self, folder: str) -> LocalFile:
+        path = self.local_path(folder)
+        batch = self._batches.get(folder)
+        if batch is None or batch.errno is not None:
+            batch = self._batches[folder] = Batch(path)
+        return LocalFile(path, batch)
 
     def _make_folder(self, folder: str) -> None:
         path, parent = self.local_path(folder), os.path.dirname(folder)
@@ -100,7 +120,7 @@ class LocalMedium(Medium):
     def publish(self, files: Collection[NewFile] = (), folders: Collection[str] = ()) -> None:
         """Make the files durable, and only then give them their names."""
         new = cast(Collection[LocalFile], files)
-        fsync_paths([file.path for file in new])
+        _save(new)
         changed = {os.path.dirname(file.name) for file in new}
         for folder in filter(None, changed):
             makedirs_as_owner(self.local_path(folder))
@@ -122,6 +142,18 @@ class LocalMedium(Medium):
 
 def as_medium(place: str | Medium) -> Medium:
     return place if isinstance(place, Medium) else LocalMedium(place)
+
+
+def _save(files: Collection[LocalFile]) -> None:
+    """Make finished files durable, and close them."""
+    if all(file.is_kept_open for file in files):
+        for file in files:
+            file.save()
+    else:
+        for batch in {file.batch for file in files}:
+            batch.flush([file.path for file in files if file.batch is batch])
+    for file in files:
+        file.close()
 
 
 def _listed(name: str, found: os.stat_result) -> Listed:
