@@ -116,6 +116,7 @@ class Volume:
             self._check_name(cluster)
         elif not exists(self.path / CONF):
             self._check_empty()
+        fsync_path(str(self.path))      # the last process may have failed to sync a mark or a move
 
     def _check_writable(self) -> None:
         if not exists(self.path):
@@ -161,6 +162,7 @@ class Volume:
             with open(path, 'r+b', opener=open_as_owner) as file:
                 file.write(data)
                 file.truncate()
+                os.fsync(file.fileno())
 
     @property
     def has_database(self) -> bool:
@@ -197,11 +199,14 @@ class Volume:
         os.close(open_as_owner(self.path / name, os.O_WRONLY | os.O_CREAT))
         fsync_path(str(self.path))
 
+    def _unmark(self, name: str) -> None:
+        if exists(self.path / name):
+            (self.path / name).unlink(missing_ok=True)
+            fsync_path(str(self.path))
+
     def end_wait(self) -> None:
-        for name in AWAITS_RESTORE, WAS_SET_ASIDE:
-            if exists(self.path / name):
-                (self.path / name).unlink()
-                fsync_path(str(self.path))
+        self._unmark(AWAITS_RESTORE)
+        self._unmark(WAS_SET_ASIDE)
 
     def cluster(self) -> SavedCluster:
         with suppress(OSError, StateError):     # the master reports that
@@ -239,9 +244,7 @@ class Volume:
         return False
 
     def end_growth(self) -> None:
-        if self.is_growing:
-            (self.path / GROWING).unlink()
-            fsync_path(str(self.path))
+        self._unmark(GROWING)
 
     def note_unchecked(self) -> None:
         with suppress(OSError):         # its next start may then wait for a person
@@ -255,7 +258,7 @@ class Volume:
         return None
 
     def end_unchecked(self) -> None:
-        (self.path / UNCHECKED).unlink(missing_ok=True)
+        self._unmark(UNCHECKED)
 
     def restore_token(self) -> str:
         with suppress(FileNotFoundError):
@@ -306,7 +309,7 @@ class Volume:
 
     def forget_set_aside(self) -> None:
         """Those files had no site."""
-        (self.path / WAS_SET_ASIDE).unlink()
+        self._unmark(WAS_SET_ASIDE)
 
     def _unused_name(self) -> str:
         name = ASIDE % time.strftime('%Y-%m-%d-%H%M%S', time.gmtime())
