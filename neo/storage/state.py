@@ -40,6 +40,7 @@ class State:
         'doubted': (),          # RowTids: up to where those have everything but what was wrong
         'broken': (),           # (tid, oid) of records that are broken here; no oid: of metadata
         'unnamed': (),          # rows in which more is broken than is named
+        'destroyed': '',        # the error of damage that names no record, such as a lost page
         'origins': (),          # Origins: from whom rows were copied
         'claimed': (),          # rows that it has said to be filled, not heard to be readable
         # Of the last types.Pack: rows that lack nothing of it; those on their way, after which
@@ -66,6 +67,7 @@ class State:
     leftovers: tuple[int, ...]
     corrupted: tuple[int, ...]
     unnamed: tuple[int, ...]
+    destroyed: str
     claimed: tuple[int, ...]
     passed: tuple[int, ...]
     doubted: tuple[tuple[int, int], ...]

@@ -22,6 +22,9 @@ class Damage:
         self.hopeless: set[int] = set()         # partitions that cannot be repaired in place
         self.outvoted: set[Place] = set()       # listed because most other copies differ there
         self.unnamed = set(node.state.unnamed)  # partitions with more damage than is listed
+        # Since a destroyed page was last met, a check of these partitions has begun, and has ended.
+        self._rereading: set[int] = set()
+        self._reread: set[int] = set()
 
     def found(self, place: Place | None) -> bool:
         """List a corrupt place; return whether it will be repaired if another copy has it."""
@@ -39,6 +42,29 @@ class Damage:
             self.places[place] = 0.0
             self.save()
         self.schedule()
+        return True
+
+    def found_destroyed_page(self, message: str) -> None:
+        """Remember damage that names no record, and so may be in any partition."""
+        node = self._node
+        self._rereading.clear()
+        self._reread.clear()
+        if node.placement.partitions and not node.state.destroyed:
+            node.state.put(destroyed=message)
+            node.lazily()
+
+    def check_begins(self, partitions: Collection[int]) -> None:
+        self._rereading.update(partitions)
+
+    def check_ended(self, partitions: set[int]) -> bool:
+        """Forget a destroyed page once checks have read all partitions without meeting it.  Return
+        whether that has happened now."""
+        node = self._node
+        self._reread |= self._rereading & partitions
+        if not node.state.destroyed or not self._reread.issuperset(node.writable):
+            return False
+        node.state.put(destroyed='')
+        node.lazily()
         return True
 
     def partition(self, place: Place) -> int:

@@ -81,6 +81,8 @@ class Repair:
 
     def compared(self, partitions: set[int]) -> None:
         """Note that these were read completely, so that all their damage is listed."""
+        if self._damage.check_ended(partitions):
+            self._conditions.forget_destroyed_pages()
         if self._damage.unnamed & partitions:
             self._damage.unnamed -= partitions
             self._damage.save()

@@ -28,7 +28,7 @@ def test_a_new_value_needs_a_decision() -> None:
         'origins', 'passed', 'marked', 'unmarked', 'behind', 'pack_bases', 'pack_stage', 'pruning',
         'format', 'cluster', 'cluster_id', 'history', 'identity', 'id', 'partitions', 'term',
         'candidate', 'table', 'members', 'in_force', 'oid_mark', 'leftovers', 'corrupted',
-        'claimed', 'packed', 'packing', 'cells_packed', 'cells', *DAMAGE}
+        'claimed', 'packed', 'packing', 'cells_packed', 'cells', 'destroyed', *DAMAGE}
 
 
 @pytest.mark.parametrize('format, written, expected, member, others', [
