@@ -23,6 +23,8 @@ class Conditions:
         self._problems = {}         # what is wrong -> its Problems
         # message -> position, or None.  What was broken before is not looked for again.
         self._broken = {broken_text(*place): tuple(place) for place in node.state.broken}
+        if node.state.destroyed:
+            self._broken[node.state.destroyed] = None
         if self._broken:
             self._problems[BROKEN] = self._corruption()
 
@@ -86,7 +88,9 @@ class Conditions:
         if self._node.is_blocked:       # it cannot be recorded now, and will be met again
             return Refused(ErrorCode.BROKEN_DATA, message)
         is_named = error.position in damage.places
-        if not is_named:
+        if error.position is None:
+            damage.found_destroyed_page(message)
+        elif not is_named:
             damage.found(error.position)        # maybe there is room for it by now
         if message not in self._broken and len(self._broken) < PLACES:
             self._broken[message] = error.position
@@ -135,11 +139,12 @@ class Conditions:
                     or self._damage.partition(position) not in rows})
 
     def mended(self, place):
-        """This one is whole.  If nothing else is named, what could not be named is said again when
-        it is met again."""
-        others = self._damage.places
+        """This one is whole."""
         self._keep({message: position for message, position in self._broken.items()
-                    if position != place and (position is not None or others)})
+                    if position != place})
+
+    def forget_destroyed_pages(self) -> None:
+        self.mended(None)
 
     def _keep(self, left):
         if len(left) < len(self._broken):

@@ -144,6 +144,8 @@ def _read(node: Checked, peer: Peer, packet: Range, partitions: Collection[int])
         # A record that was in the way of a pack is repaired, and other copies have removed more.
         raise Refused(ErrorCode.NOT_READY, 'the pack of %s has not finished'
                       % rows_text(sorted(partitions)))
+    if packet.metadata and packet.start.tid == 0:
+        node.damage.check_begins(partitions)
     try:
         return (_metadata if packet.metadata else _records)(node, packet, partitions)
     except BrokenData as error:

@@ -9,7 +9,7 @@
 import logging
 from collections.abc import Collection
 
-from ....cluster.monitoring.problems import DISCARDS
+from ....cluster.monitoring.problems import CORRUPT, DISCARDS
 from ....cluster.nodes.node import Node, Peer
 from ....protocol.packets import FoundEqual
 from ....protocol.types import MAX_TID, ClusterState
@@ -71,7 +71,10 @@ class Findings:
                for _, upto in peer.data.origins.get(partition, NOTHING).values()):
             return
         for peer in peers:
-            if peer.data.origins.pop(partition, None) or partition in peer.data.lacks:
+            # A destroyed page names no partition.
+            is_corrupt = partition in peer.data.lacks or any(
+                problem.kind == CORRUPT.name for problem in peer.data.problems)
+            if peer.data.origins.pop(partition, None) or is_corrupt:
                 self._node.send(peer, FoundEqual((partition,)))
 
     def table_changed(self) -> None:
