@@ -21,11 +21,14 @@ class LastPlace:
     def __init__(self, directory: str) -> None:
         self._path = Path(directory, FILE)
         self.sighting: Sighting | None = None
+        self._is_saved = True
         with suppress(FileNotFoundError, ValueError, TypeError):
             self.sighting = Sighting(**json.loads(self._path.read_bytes()))
 
     def remember(self, sighting: Sighting) -> None:
-        if sighting != self.sighting:
+        if sighting != self.sighting or not self._is_saved:
             self.sighting = sighting
+            self._is_saved = False
             with suppress(OSError):     # the backup matters more, and the next job tries again
                 replace_file(self._path, json.dumps(sighting._asdict()).encode())
+                self._is_saved = True
