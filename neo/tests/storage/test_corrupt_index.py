@@ -1,9 +1,11 @@
-"""A storage that has met a destroyed page of its tid index does not forget it."""
+"""A storage that has met a destroyed page does not forget it."""
 from pathlib import Path
 
 import pytest
 
-from neo.protocol.packets import DigestHistory
+from neo.protocol.packets import Digest, DigestHistory, FoundEqual
+from neo.protocol.types import RecordPosition
+from neo.storage.engine.interface import BrokenData
 from neo.storage.engine.sqlite.sqlite import SqliteEngine
 
 from ..engine.samples import break_page
@@ -11,9 +13,8 @@ from .filled import again, cells
 from .script import TTID, Script, record
 
 
-@pytest.fixture
-def path(tmp_path: Path) -> str:
-    path = str(tmp_path / 'data.sqlite')
+def create(directory: Path) -> str:
+    path = str(directory / 'data.sqlite')
     script = Script(SqliteEngine(path))
     script.m = script.join()
     script.recover(script.m, cells=cells(1, 1, 'UUUU'))
@@ -22,6 +23,12 @@ def path(tmp_path: Path) -> str:
         records = [record(150 * tid + number, None, b'x') for number in range(150)]
         script.commit(client, script.m, TTID + tid, tid, *records)
     stop(script)
+    return path
+
+
+@pytest.fixture
+def path(tmp_path: Path) -> str:
+    path = create(tmp_path)
     break_page(path, 'obj_tid_oid', 1)
     return path
 
@@ -76,3 +83,66 @@ def test_a_scan_of_some_partitions_blames_no_intact_record(path: str) -> None:
     assert scan(script, (0, 1)) < 20
     assert 'corrupt' in script.node.conditions.text
     stop(script)
+
+
+def check(script: Script, partition: int) -> None:
+    """Read a partition as a check does, and find it equal to the other copies."""
+    for is_metadata in True, False:
+        position = RecordPosition(0, None)
+        while position.tid < 5000:
+            ask = Digest(partition, is_metadata, position, RecordPosition(5000, None))
+            position = script.m.ask(ask).next
+    script.m.say(FoundEqual((partition,)))
+
+
+@pytest.fixture
+def marked(tmp_path: Path) -> Script:
+    """A storage whose disk has failed one read, which names no record."""
+    script = start(create(tmp_path))
+    script.node.conditions.broken(BrokenData('a page is corrupt'))
+    stop(script)
+    return start(script.engine.path)
+
+
+def test_a_page_that_names_no_record_is_known_after_a_restart(tmp_path: Path) -> None:
+    path = create(tmp_path)
+    break_page(path, 'trans', 0)
+    script = start(path)
+    check(script, 0)
+    assert 'corrupt' in script.node.conditions.text and not script.node.damage.places
+    stop(script)
+    script = start(path)
+    assert 'corrupt' in script.node.conditions.text
+    for partition in range(4):
+        check(script, partition)
+    assert 'corrupt' in script.node.conditions.text
+    stop(script)
+
+
+def test_the_repair_of_a_record_leaves_the_mark_of_a_page(marked: Script) -> None:
+    marked.node.conditions.broken(BrokenData('an intact record is corrupt', (100, 1)))
+    marked.wait(1)
+    assert not marked.node.damage.places
+    assert marked.node.conditions.text == 'corrupt data: a page is corrupt'
+    stop(marked)
+
+
+def test_the_mark_ends_when_all_partitions_have_been_read(marked: Script) -> None:
+    for partition in range(4):
+        assert 'corrupt' in marked.node.conditions.text
+        check(marked, partition)
+    assert 'corrupt' not in marked.node.conditions.text
+    stop(marked)
+    script = start(marked.engine.path)
+    assert 'corrupt' not in script.node.conditions.text
+    stop(script)
+
+
+def test_a_check_that_began_before_the_page_was_met_leaves_the_mark(marked: Script) -> None:
+    for partition in range(3):
+        check(marked, partition)
+    marked.node.conditions.broken(BrokenData('a page is corrupt'))
+    check(marked, 3)
+    marked.m.say(FoundEqual((0, 1, 2)))
+    assert 'corrupt' in marked.node.conditions.text
+    stop(marked)
