@@ -146,3 +146,29 @@ def test_a_check_that_began_before_the_page_was_met_leaves_the_mark(marked: Scri
     marked.m.say(FoundEqual((0, 1, 2)))
     assert 'corrupt' in marked.node.conditions.text
     stop(marked)
+
+
+def test_only_the_start_and_the_end_of_the_mark_are_committed(tmp_path: Path) -> None:
+    script = start(create(tmp_path))
+
+    def saved() -> object:
+        script.wait(5)
+        assert not script.engine.changed
+        return script.engine.get('destroyed')
+
+    for partition in range(4):
+        check(script, partition)
+    assert saved() is None
+    for message in 'first', 'second':
+        script.node.conditions.broken(BrokenData(message))
+        assert saved() == 'first'
+    for partition in range(4):
+        check(script, partition)
+    assert saved() == ''
+    stop(script)
+
+
+def test_a_database_without_a_cluster_gets_no_mark() -> None:
+    script = Script()
+    script.node.conditions.broken(BrokenData('a page is corrupt'))
+    assert script.node.state.is_new
