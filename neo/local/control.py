@@ -21,6 +21,7 @@ ROOT = 0
 # Requests.
 HEALTH = 'health'
 DESCRIBE = 'describe'
+READ_BACKUP = 'read backup'     # answers `last_saved`: the last tid that a restore would bring back
 PAUSE = 'pause'                 # the backup, until the connection is closed; `by` names the command
 RESUME = 'resume'               # the backup, which this connection has paused
 SET_ASIDE = 'set aside'         # the files of the nodes, which then create a new cluster

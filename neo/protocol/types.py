@@ -4,7 +4,7 @@ from enum import IntEnum
 from . import limits, older_texts
 from .type_system import (HEADER, UTF8, Default, Enum, FromText, Integer, List, New, Optional,
                           Sized, Struct, Type)
-from .versions import FINALIZED, NEO_2_6, NEO_2_8, OLDEST
+from .versions import FINALIZED, NEO_2_6, NEO_2_8, NEO_3_0, OLDEST
 
 MAX_ID = (1 << 63) - 1          # oids, tids and ttids are below 2^63
 ZERO = 0                        # the root object; and "before any transaction" as a tid
@@ -148,8 +148,9 @@ class PlaceState(IntEnum):
 
 class ServerOrder(IntEnum):
     """SET_ASIDE stops the master and the storage of a neoserver, and sets their files aside.  BEGIN
-    starts them on new files."""
-    SET_ASIDE, BEGIN = range(2)
+    starts them on new files.  SAVE makes it back up the waiting commits now, and is only for a
+    server that says that it `is_writing`."""
+    SET_ASIDE, BEGIN, SAVE = range(3)
 
 
 class Incomplete(IntEnum):
@@ -470,10 +471,19 @@ cluster `cluster_id`, which keeps so many `copies`, and `is_sole` if that has no
 members.  `directory` identifies the backup in its directory, if it has one.  It `is_busy` with a
 command, and `is_held` while it keeps its master and storage stopped.  `set_aside` is the directory
 of their files between two orders, and `obstacle` says why those cannot move.  Its disk has `size`
-bytes.""", cluster=Name, masters=List(Address, limits.MAX_MASTERS), cluster_id=Optional(Uuid),
+bytes.  It `is_writing` the backup, and `is_stopping` after a signal.  While the cluster cannot
+start, its storage has all data up to `last_commit` (0: it lacks a partition), `is_behind` if it
+knows that it has missed commits, and its backup ends at `last_saved`.  None: unknown.""",
+                     cluster=Name, masters=List(Address, limits.MAX_MASTERS),
+                     cluster_id=Optional(Uuid),
                      copies=Count, is_sole=Bool, awaits_restore=Bool, is_growing=Bool,
                      place=PlaceStateType, directory=Label, is_busy=Bool, is_held=Bool,
-                     set_aside=Text, obstacle=Text, size=Count, free=Count)
+                     set_aside=Text, obstacle=Text, size=Count, free=Count,
+                     is_writing=New(Bool, False, since=NEO_3_0),
+                     is_stopping=New(Bool, False, since=NEO_3_0),
+                     last_commit=New(Optional(Tid), None, since=NEO_3_0),
+                     is_behind=New(Bool, False, since=NEO_3_0),
+                     last_saved=New(Optional(Tid), None, since=NEO_3_0))
 Staging = Struct('Staging', """The mark of a staging copy: its `source`, and the `time` at which its
 last refresh began.""", source=Label, time=Time, is_unfinished=Bool)
 RestoredFrom = Struct('RestoredFrom', """The source of a restore: a `point` in time of a `branch` in

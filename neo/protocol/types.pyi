@@ -129,6 +129,7 @@ class PlaceState(IntEnum):
 class ServerOrder(IntEnum):
     SET_ASIDE = 0
     BEGIN = 1
+    SAVE = 2
 
 class Incomplete(IntEnum):
     NO = 0
@@ -624,6 +625,11 @@ class ServerState(NamedTuple):
     obstacle: str
     size: int
     free: int
+    is_writing: bool = ...
+    is_stopping: bool = ...
+    last_commit: int | None = ...
+    is_behind: bool = ...
+    last_saved: int | None = ...
 
 class Staging(NamedTuple):
     source: str
