@@ -4,15 +4,22 @@ from argparse import ArgumentTypeError
 from collections.abc import Iterator
 
 from ..cluster.formatting import printable
+from ..cluster.ids import tid_text
+from ..local import control
 from ..protocol.packets import ForceStart, PlanForcedStart, SetClusterState
 from ..protocol.types import ClusterState
 from .base.arguments import argument, flag
 from .base.command import ClusterCommand, Misused, Output, Risk
+from .base.losses import backup_comparison
 from .sites import after_rescue, following_plan, following_risk
 
 STATES = 'RUNNING', 'STOPPING'  # only the details name those of a standby
 QUESTION = 'Start without the missing nodes?'
 FRESH_QUESTION = 'Give up the lost cluster, and create an empty one?'
+RESTORE = ('To keep them, start each lost server with an empty volume, and run `neoctl restore'
+           ' --in-place` instead')
+NOT_COMPARED = ('The cluster would continue from %s. Check first whether a backup has later'
+                ' commits, which a restore would keep')
 
 
 class Start(ClusterCommand):
@@ -44,8 +51,12 @@ class Start(ClusterCommand):
         def loss(description: object) -> str:
             return shown
 
-        while (plan := self.cluster.ask(PlanForcedStart())).message != shown:
-            shown = plan.message
+        while True:
+            plan = self.cluster.ask(PlanForcedStart())
+            text = self._with_backup(plan)
+            if text == shown:
+                return
+            shown = text
             self.is_fresh = plan.is_fresh
             yield Risk(loss, FRESH_QUESTION if plan.is_fresh else QUESTION)
             if self.yes:
@@ -55,12 +66,42 @@ class Start(ClusterCommand):
                 self.has_started = True
                 return
 
+    def _with_backup(self, plan: PlanForcedStart.Answer) -> str:
+        """Return the plan's message, and whether a restore would keep more."""
+        if plan.last_kept is None:
+            return plan.message
+        options = self.general_options
+        directory = None if options.address else control.directory_of(options.file)
+        if directory and control.is_running(directory):
+            return '%s. %s' % (plan.message, _by_server(directory, plan.last_kept))
+        return '%s. %s' % (plan.message, self._by_reports(plan.last_kept))
+
+    def _by_reports(self, last_kept: int) -> str:
+        """The remaining storages have not heard of the backups that were made without them."""
+        backup = self.cluster.describe().backup
+        if backup and backup.last and backup.last.tid > last_kept:
+            return backup_comparison(last_kept, backup.last.tid) + '. To keep them, restore it'
+        return NOT_COMPARED % tid_text(last_kept)
+
     def run(self) -> Output:
         if self.has_started:
             return 'the cluster is running: it has started without force'
         if self.force:
             return self.cluster.ask(ForceStart(self.is_fresh)).message
         return self.cluster.ask(SetClusterState(ClusterState.RUNNING)).message
+
+
+def _by_server(directory: str, last_kept: int) -> str:
+    """Let the neoserver of this directory read its backup."""
+    try:
+        answer = control.ask(directory, control.READ_BACKUP)
+    except control.ControlError as error:
+        return '%s. This server cannot tell: %s' % (NOT_COMPARED % tid_text(last_kept), error)
+    comparison = backup_comparison(last_kept, answer['last_saved'])
+    if answer['last_saved'] <= last_kept:
+        return comparison
+    # A bare `neoctl` may reach another cluster.
+    return '%s. %s' % (comparison, RESTORE.replace('neoctl', answer['neoctl']))
 
 
 class Stop(ClusterCommand):

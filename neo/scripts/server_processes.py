@@ -4,6 +4,7 @@ import logging
 import os
 import socket
 import sys
+import threading
 from argparse import Namespace
 from collections.abc import Callable
 from contextlib import closing, redirect_stderr, redirect_stdout
@@ -133,7 +134,8 @@ class Processes:
         self._volume = volume
 
     def mains(self) -> Mains:
-        jobs = self._back_up, self._check, self._keep_history, self._accept, self._members
+        jobs = (self._back_up, self._check, self._keep_history, self._accept, self._members,
+                self._read_backup)
         return Mains(self._master, self._storage, self._admin,
                      *[partial(self._run_job, job) for job in jobs])
 
@@ -160,11 +162,15 @@ class Processes:
             storage.masters.outlasts_refusals = True
             return storage
 
+        def attach(options: Namespace, storage: Any, loop: Loop) -> None:
+            metrics.listen(options, storage, loop)
+            notices.attach_to_storage(storage, loop, channel)
+
         def failed(error: Exception) -> None:
             if is_damage(error):
                 self._volume.note_damage()
         return int(run_daemon(STORAGE, '', self._arguments(STORAGE), neostorage.check,
-                              make, readers=neostorage.readers, failed=failed))
+                              make, attach, readers=neostorage.readers, failed=failed))
 
     def _admin(self, channel: Channel) -> int:
         def attach(options: Namespace, admin: Any, loop: Loop) -> None:
@@ -231,10 +237,22 @@ class Processes:
 
     def _members(self, channel: Channel, log: Log) -> int:
         from ..commands.base.connection import connection_by_file
+        from ..server.leaving import Leaving
         from ..server.members import Members
         from ..server.members_job import MembersJob
         found = self._settings
         log.name = 'neoserver'
         members = Members(found.directory, found.own, found.peers)
         admin = connection_by_file(os.path.join(found.directory, control.CONF))
+        threading.Thread(target=Leaving(members, channel, log).run, daemon=True).start()
         MembersJob(members, admin, self._volume.set_aside_command, channel, log).run()
+
+    def _read_backup(self, channel: Channel, log: Log) -> int:
+        from ..history.errors import reason
+        from ..server.backup_job import last_saved
+        from ..server.backup_place import FAILURES
+        try:
+            channel.send(last_saved=last_saved(self._backup, self._settings.directory))
+        except FAILURES as error:
+            channel.send(error=reason(error))
+        return 0

@@ -179,6 +179,18 @@ class BackupJob:
                 self._channel.send(problem='')
 
 
+def last_saved(backup: Backup, directory: str) -> int:
+    """Return the last tid that a restore would bring back.  Raises FAILURES."""
+    with closing(BackupPlace(backup.place, backup.key_file, directory)) as site:
+        if site.latest_cluster() is None:
+            raise BackupError('no backup is in ' + backup.place)
+        with site.backups.access.opened(site.backups.latest()) as files:
+            files.inspect()
+            if files.current is None:
+                raise BackupError('no complete backup is in ' + backup.place)
+            return files.current.latest()
+
+
 def _raise_stopped(number: int, frame: object) -> None:
     signal.signal(signal.SIGTERM, signal.SIG_IGN)
     raise Stopped

@@ -1,16 +1,18 @@
-"""How the master and the admin node learn what only their neoserver knows."""
+"""What the nodes and their neoserver tell each other."""
 from collections.abc import Callable
 from typing import Any
 
 from ..admin.node import Admin
 from ..admin.own_server import OwnServer
 from ..cluster.monitoring.problems import GROWTH, SERVER, replaced
+from ..cluster.table.partition_table import PartitionTable
 from ..local.control import Message
 from ..local.forked import Channel
 from ..master.node import Master
 from ..protocol.types import Address, ServerState
 from ..runtime.daemon.loop import Loop
 from ..runtime.driver import IN
+from ..storage.node import Storage
 
 TIMER = 'neoserver'
 STARTING = 'neoserver is starting'
@@ -35,6 +37,28 @@ def attach_to_master(master: Master, loop: Loop, channel: Channel) -> None:
     master.refusal = STARTING
     master.adds_copies = True
     _follow(master, loop, channel, apply)
+
+
+def attach_to_storage(storage: Storage, loop: Loop, channel: Channel) -> None:
+    """A master learns the same only in a new term.  If this server is merely cut off, that term
+    would depose the primary when the network returns."""
+    def apply(message: Message) -> None:
+        if message['is_down']:
+            channel.send(last_commit=_last_commit(storage), is_behind=bool(storage.cells.complete))
+    _follow(storage, loop, channel, apply)
+
+
+def _last_commit(storage: Storage) -> int:
+    """Return the tid up to which a forced start with only this storage would keep the data."""
+    if storage.state.in_force is None:
+        return 0
+    table = PartitionTable.unpack(storage.state.in_force)
+    if len(table.rows_of(storage.id)) < table.partitions:
+        return 0
+    locked = [transaction.tid for transaction in storage.transactions.unfinished()
+              if transaction.tid is not None]
+    last: int = max([storage.engine.last_tid(), *locked])
+    return min(storage.cells.complete.values(), default=last)
 
 
 def attach_to_admin(admin: Admin, loop: Loop, channel: Channel, cluster_id: bytes | None) -> None:

@@ -60,6 +60,11 @@ class Program:
             self.send_signal(number)
             self._kill_at = kill_at
 
+    def hurry(self, kill_at: float) -> None:
+        """Leave it less time for a stop that has begun."""
+        if self.is_stopping:
+            self._kill_at = min(self._kill_at, kill_at)
+
     def tick(self, now: float) -> None:
         if now >= self._kill_at:
             self.send_signal(signal.SIGKILL)

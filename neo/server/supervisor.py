@@ -20,11 +20,12 @@ from ..local import control
 from ..local.forked import Main
 from ..local.keeper import ALL_STOP, how
 from ..local.schedule import next_run
-from ..protocol.types import ServerOrder
+from ..protocol.types import ServerOrder, ServerState
 from ..variables import value_of
 from .admission import ADMITTED, Admission, with_file
 from .group import Group
 from .notices import encoded
+from .outage import Outage
 from .programs import HUNG, Node, Program
 from .requests import Caller, Listener
 from .settings import Settings
@@ -36,6 +37,9 @@ STARTING = 5.0                  # seconds after which a slow start counts as hea
 FROZEN = 5.0                    # a longer tick means that the container was paused
 # Seconds for a clean stop.  Docker kills a container after 10 s by default.
 BACKUP_STOP, NODE_STOP = 5.0, 60.0
+# Seconds for the backup's last file if several members stop, and for which a member waits for that.
+# The chart and the stack files allow a stop 60 s.
+SAVING, LEAVING = 20.0, 25.0
 CHECK_AT = 'Sun 05:00'
 USAGE_STATUS = 2
 STOP_SIGNALS = signal.SIGTERM, signal.SIGINT, signal.SIGQUIT
@@ -43,6 +47,7 @@ FAILING = '%s exits again and again, most recently %s: the log says why. %s'
 RESTORE = 'If its files are damaged, run `neoctl restore --in-place`, which sets them aside'
 REPLACE = 'If its files are damaged, give this server an empty volume: the others have copies'
 FULL = '%s cannot run, because the disk of %s is full: free some space there, or enlarge it'
+NOT_SAVED = 'stopping, although the backup may lack the last commits: its writer takes too long'
 PAUSED = 'the backup is paused while `%s` is running'
 NO_STATE = (STATE + ' is missing. If the cluster waits for its master, and that file is lost, run'
             ' `neoctl start --force`')
@@ -58,6 +63,7 @@ class Mains(NamedTuple):
     keep_history: Main          # sets that policy
     accept: Main                # takes the backup over, and reports a `result`
     members: Main               # watches the other members
+    read_backup: Main           # reports `last_saved`, or an `error`
 
 
 class Supervisor:
@@ -85,10 +91,15 @@ class Supervisor:
         self._keep_history = Program('keep-history', mains.keep_history)
         self._accept = Program('accept-data', mains.accept)
         self._members = Program('members', mains.members)
-        self._jobs = self._backup, self._check, self._keep_history, self._accept, self._members
+        self._read_backup = Program('read-backup', mains.read_backup)
+        self._jobs = (self._backup, self._check, self._keep_history, self._accept, self._members,
+                      self._read_backup)
+        self._outage = Outage(self._read_backup, self._neoctl)
         self._check_at = next_run(volume.last_check(), CHECK_AT)
 
         self._status: int | None = None         # for the exit, once it is stopping
+        self._stop_began: float | None = None
+        self._is_leaving = False                # the other members may still need its nodes
         self._told: dict[Program, object] = {}
         self._logged: list[str] = []
         # The commands that are waiting for something, or holding the backup.
@@ -110,11 +121,11 @@ class Supervisor:
                 self._handle(caller, request)
             if self._status is None:
                 self._keep_running()
-            elif self._stop_in_order():
+            elif self._has_left() and self._stop_in_order():
                 self._log(INFO, 'stopped')
                 return self._status
             sockets = [waker, *self._listener.sockets, *self._backup.sockets,
-                       *self._members.sockets, *self._admin.sockets]
+                       *self._members.sockets, *self._admin.sockets, *self._storage.sockets]
             select.select(sockets, [], [], QUIET_TICK if self._is_quiet() else TICK)
             with suppress(BlockingIOError):
                 waker.recv(256)
@@ -193,6 +204,8 @@ class Supervisor:
             self._admission.report({'problem': 'the volume cannot be changed: %s' % error})
 
     def _follow_group(self, message: control.Message) -> None:
+        if message.get('has_left'):
+            self._is_leaving = False
         self._group.report(message)
         if message and self._admission.awaits_restore and not self._is_busy:
             if self._group.standing.has_site:
@@ -219,6 +232,8 @@ class Supervisor:
             self._read_reports()
         if program is self._accept:
             self._finish_accepting(program.received())
+        if program is self._read_backup:
+            self._outage.take_backup(program.received(), self._now)
         is_failure = not was_stopped and status != 0
         program.exited(status, self._now, is_failure)
         if was_stopped or self._status is not None:
@@ -271,7 +286,15 @@ class Supervisor:
             self._keep_serving()
         if self._settings.peers and self._admin.is_ready:
             self._start_if_due(self._members)
+        self._follow_outage()
         self._publish()
+
+    def _follow_outage(self) -> None:
+        is_down = bool(self._group.standing.why_down)
+        self._tell(self._storage, is_down=is_down)
+        self._outage.update(is_down, self._storage.received(), self._now)
+        if self._settings.backup and self._outage.wants_backup(self._now):
+            self._start_if_due(self._read_backup)
 
     def _keep_serving(self) -> None:
         self._start_if_due(self._master)
@@ -305,11 +328,9 @@ class Supervisor:
             self._start_if_due(self._accept)
         if self._accepting or self._pausing or not self._group.has_joined:
             return
-        admission = self._admission
         self._start_if_due(self._backup)
-        self._tell(self._backup, may_follow=admission.may_back_up)
-        is_backing_up = admission.is_writer and admission.may_back_up and not admission.problem()
-        if is_backing_up and datetime.now() >= self._check_at:
+        self._tell(self._backup, may_follow=self._admission.may_back_up)
+        if self._is_writing and not self._backup.is_stopping and datetime.now() >= self._check_at:
             self._start_if_due(self._check)
 
     def _end_pause(self) -> None:
@@ -322,6 +343,32 @@ class Supervisor:
         for program in programs:
             program.stop(self._now + (NODE_STOP if isinstance(program, Node) else BACKUP_STOP))
         return not any(program.pid for program in programs)
+
+    def _has_left(self) -> bool:
+        """Return whether the nodes may stop.  The backup's writer needs the running cluster to save
+        the last commits, and the other members may be stopping too."""
+        if self._stop_began is None:
+            self._stop_began = self._now
+            self._begin_leaving()
+        if self._is_leaving and self._now >= self._stop_began + LEAVING:
+            self._log(WARNING, NOT_SAVED)
+            self._is_leaving = False
+        if self._is_leaving and self._members.pid:
+            self._admin.received()      # an order comes too late now
+            self._publish()
+            return False
+        self._backup.hurry(self._stop_began + BACKUP_STOP)
+        return True
+
+    def _begin_leaving(self) -> None:
+        has_nodes = self._admin.pid and (self._master.pid or self._storage.pid)
+        if not (has_nodes and self._members.pid):
+            return
+        self._is_leaving = True
+        self._backup.stop(self._now + SAVING)
+        self._stop(*[job for job in self._jobs if job is not self._members])
+        self._publish()
+        self._members.send(is_stopping=True)
 
     def _stop_in_order(self, spared: tuple[Program, ...] = ()) -> bool:
         """The backup goes first, so that it can save the last commits.  The storage goes last, so
@@ -358,7 +405,7 @@ class Supervisor:
         if group.set_aside:
             why_down = refusal
         self._tell(self._admin, problems=problems, growth=group.growth,
-                   why_down=why_down or group.short_list, state=encoded(group.state(self._is_busy)))
+                   why_down=why_down or group.short_list, state=encoded(self._state()))
         lines = [*dict.fromkeys(filter(None, (*problems, group.growth, why_down)))]
         if refusal and refusal not in lines and not self._admission.is_undecided:
             lines.append(refusal)
@@ -366,6 +413,21 @@ class Supervisor:
             if line not in self._logged:
                 self._log(WARNING, line)
         self._logged = lines
+
+    def _state(self) -> ServerState:
+        outage = self._outage
+        return self._group.state(self._is_busy)._replace(
+            is_writing=self._is_writing, is_stopping=self._stop_began is not None,
+            last_commit=outage.last_commit, is_behind=outage.is_behind,
+            last_saved=outage.last_saved)
+
+    @property
+    def _is_writing(self) -> bool:
+        admission = self._admission
+        if not (self._backup.pid and admission.is_writer and admission.may_back_up):
+            return False
+        # A job reports the end of an earlier problem only after some seconds.
+        return self._backup.is_stopping or not admission.problem()
 
     def _tell(self, program: Program, **message: object) -> None:
         if program.pid and self._told.get(program) != message:
@@ -390,6 +452,8 @@ class Supervisor:
                 caller.answer(**self._description())
             elif self._status is not None:
                 raise UsageError('neoserver is stopping')
+            elif request == control.READ_BACKUP and self._settings.backup:
+                self._outage.add_caller(caller)
             else:
                 self._change(caller, request)
         except (UsageError, OSError) as error:
@@ -457,9 +521,11 @@ class Supervisor:
         self._backup.due = 0
 
     def _obey(self, order: int | None) -> None:
-        """The order of a restore on any member, which repeats it until the state shows it."""
+        """A restore on any member repeats its order until the state shows it."""
         group = self._group
-        if order == ServerOrder.BEGIN:
+        if order == ServerOrder.SAVE:
+            self._backup.stop(self._now + SAVING)       # it saves the rest, and is started again
+        elif order == ServerOrder.BEGIN:
             group.set_aside = ''
         elif order == ServerOrder.SET_ASIDE and not (self._setting_aside or group.set_aside):
             if group.check_movable():

@@ -57,3 +57,10 @@ def _commits(after: int, last: int) -> str:
     if not after:
         return 'the commits up to ' + tid_text(last)
     return 'the commits after %s, up to %s' % (tid_text(after), tid_text(last))
+
+
+def backup_comparison(last_kept: int, last_saved: int) -> str:
+    """Return a sentence, without a full stop, that compares a forced start with a restore."""
+    if last_saved > last_kept:
+        return 'The backup has MORE: a forced start would lose ' + _commits(last_kept, last_saved)
+    return 'The backup has no later commit than ' + tid_text(last_kept)

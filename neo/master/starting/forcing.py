@@ -41,6 +41,8 @@ Copies = dict[str, int]        # id of a storage -> tid up to which it has every
 # primaries, nor a ttid two transactions.
 TERMS_AHEAD = 256
 SHOWN = 3                       # lost records that a message names
+AWAY = ('%s %s left out: transactions that are only there are lost, and it is unknown how many'
+        ' there are')
 
 
 class Forcing:
@@ -61,13 +63,14 @@ class Forcing:
 
     def answer_dry_run(self, states: States) -> None:
         try:
-            losses = self._plan(states).text()
+            plan = self._plan(states)
         except Refused as refusal:
             self._orders.refuse_forced(str(refusal))
         else:
             self._orders.answer_dry_run(
                 'the last transaction known to the connected storages is %s. %s' % (
-                    tid_text(max(map(_last, states.values()), default=0)), losses))
+                    tid_text(max(map(_last, states.values()), default=0)), plan.text()),
+                last_kept=plan.last_kept)
 
     def first_table(self, term: int, states: States,
                     ) -> tuple[PartitionTable, list[tuple[int, str]]] | None:
@@ -104,9 +107,16 @@ def _last(state: Grant) -> int:
     return max([state.last_tid, *locked, *[mark.tid for mark in state.told]])
 
 
+def _last_readable(table: PartitionTable, partitions: list[Cells], states: States) -> int:
+    """Return the last transaction of the storages that get readable cells."""
+    readers = {id for cells in partitions for id, state in cells.items() if state in READABLE}
+    return max([as_of_now(table.cuts, states[id].history, _last(states[id])) for id in readers],
+               default=0)
+
+
 class Plan:
     """The `rows` of the new table, and the `tid` above which everything is removed (None: nothing).
-    Raises Refused if no cluster can be started."""
+    The cluster continues from `last_kept`.  Raises Refused if no cluster can be started."""
 
     def __init__(self, members: Members, tables: Tables, states: States, expected: Tids,
                  noted: LiftedFloor | None = None) -> None:
@@ -143,6 +153,7 @@ class Plan:
                      for partition, cells in enumerate(table.rows)]
         for partition, ids in whole.items():
             self.rows[partition] |= dict.fromkeys(ids, CellState.UP_TO_DATE)
+        self.last_kept = _last_readable(table, self.rows, states) if self.tid is None else self.tid
         self.doubted = [partition for partition, (copies, _) in older.items()
                         if not self._enough(copies)]
         self.disputes = [dispute for partition in self.doubted
@@ -172,9 +183,9 @@ class Plan:
     def text(self) -> str:
         texts = []
         if self.away:
-            texts.append('%s %s left out: transactions that are only there are lost' % (
-                ', '.join(map(self._members.describe, self.away)),
-                'is' if len(self.away) == 1 else 'are'))
+            # They may have committed tables of which no connected node has heard.
+            texts.append(AWAY % (', '.join(map(self._members.describe, self.away)),
+                                 'is' if len(self.away) == 1 else 'are'))
         if self.forgotten:
             texts.append('a database went back in time: acknowledged transactions up to %s are'
                          ' lost' % tid_text(self.forgotten))

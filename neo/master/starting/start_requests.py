@@ -43,11 +43,12 @@ class StartRequests:
         if order is not None and order.peer.connection in self._node.peers:
             self._node.refuse(order.peer, order.request_id, ErrorCode.NOT_READY, reason)
 
-    def answer_dry_run(self, losses: str, is_fresh: bool = False) -> None:
+    def answer_dry_run(self, losses: str, is_fresh: bool = False,
+                       last_kept: int | None = None) -> None:
         order, self.forced = self.forced, None
         if order is not None and order.peer.connection in self._node.peers:
             self._node.answer(order.peer, order.request_id,
-                              PlanForcedStart.Answer(losses, is_fresh))
+                              PlanForcedStart.Answer(losses, is_fresh, last_kept))
 
     def wait_for(self, what: str, level: int = logging.INFO) -> None:
         """Report what the existing cluster is waiting for, and refuse all requests."""

@@ -51,6 +51,11 @@ def test_a_start_is_forced():
     check_s1_has_everything(site)
 
 
+def test_a_forced_start_does_not_look_lossless() -> None:
+    preview = without_a_quorum('M1').neoctl('start', '--force', '-n')
+    assert 'it is unknown how many' in preview and 'Check first whether a backup' in preview
+
+
 def test_a_forced_start_is_overtaken_by_another_term():
     site = without_a_quorum('M1')
     world = site.sim.world

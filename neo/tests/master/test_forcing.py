@@ -70,7 +70,8 @@ def test_who_is_away_is_left_out():
     assert written.term > 256               # who is left out may have had some of those between
     assert removal == RemoveAbove(cut.history, MAX_TID, 0)
     assert told == ('the cluster is running. S2 (storage_02, 10.0.0.2:1234) is left out:'
-                    ' transactions that are only there are lost')
+                    ' transactions that are only there are lost, and it is unknown how many there'
+                    ' are')
     assert alone.talk.node.serving.transactions.last_told == 50
 
 
@@ -89,11 +90,24 @@ def test_what_would_be_lost_is_told_and_nothing_changes():
     assert alone.admin.take(PlanForcedStart.Answer)[0].message == (
         'the last transaction known to the connected storages is 0x%016x (2001-09-09 01:46:40'
         ' UTC). S2 (storage_02, 10.0.0.2:1234) is left out: transactions that are only there are'
-        ' lost' % tid_at(1e9))
+        ' lost, and it is unknown how many there are' % tid_at(1e9))
     assert not alone.storage.hears(WriteTable) and alone.talk.node.tables.newest.cuts == ()
     alone.starts(tid_at(1e9))
     alone.admin.say(PlanForcedStart())
     assert alone.admin.take(Error)[0].message == 'there is nothing to force: the cluster is RUNNING'
+
+
+def last_kept(alone: Alone) -> int:
+    alone.admin.say(PlanForcedStart())
+    tid: int = alone.admin.take(PlanForcedStart.Answer)[0].last_kept
+    return tid
+
+
+def test_the_plan_names_the_last_transaction_that_stays() -> None:
+    assert last_kept(Alone(last_tid=70)) == 70
+    behind = Alone(table=cells({'S1': OUT, 'S2': UP}, {'S1': OUT, 'S2': UP}), last_tid=70,
+                   filled=(RowTid(0, 50), RowTid(1, 40)), told=(RowTid(0, 70), RowTid(1, 60)))
+    assert last_kept(behind) == 40
 
 
 @pytest.mark.parametrize('places, words', [

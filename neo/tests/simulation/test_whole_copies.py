@@ -3,7 +3,7 @@ from typing import Any
 
 import pytest
 
-from neo.protocol.packets import ForceStart
+from neo.protocol.packets import ForceStart, PlanForcedStart
 from neo.simulation.simulation import Simulation
 
 from .clusters import Neoctl
@@ -47,6 +47,15 @@ def test_a_commit_that_the_second_copy_has_only_locked_is_kept() -> None:
     force(sim, ids[:2])
     assert values(sim, range(2)) == [2, 1]
     sim.wait(sim.commit('C1', o0=3))
+
+
+def test_the_plan_counts_that_commit() -> None:
+    sim, ids = at_the_floor(3)
+    last = sim.primary().serving.transactions.last_told
+    sim.kill(ids[2])
+    sim.restart(*ids[:2])
+    sim.run_for(10)
+    assert Neoctl(sim).ask(PlanForcedStart()).last_kept == last
 
 
 def test_it_is_kept_if_that_copy_has_returned_but_not_replicated_yet() -> None:
