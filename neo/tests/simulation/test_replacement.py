@@ -175,6 +175,17 @@ def test_a_storage_that_a_forced_start_left_out_is_replaced() -> None:
     site.assert_is_as_before(S2='S3')
 
 
+def test_three_copies_return_at_once_after_a_forced_start() -> None:
+    site = Site(3, replicas=2)
+    site.sim.kill('M1', 'S1', 'S2', 'S3')
+    site.sim.restart('M1', 'S1')
+    site.run_for(2)
+    site.ask(ForceStart())
+    site.swap('S2')
+    site.swap('S3')
+    site.until(lambda: all(len(ids) == 3 for ids in site.table.readable), PERIOD / 4)
+
+
 # -- maintenance --------------------------------------------------------------------------------
 def test_maintenance_holds_back_rebuilds_and_warnings_until_it_expires() -> None:
     site = Site(**MASTERS)

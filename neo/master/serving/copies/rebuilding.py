@@ -124,9 +124,20 @@ class Rebuilding:
                 due = period - seconds
                 if id in awaited and why != BYPASSED:   # which catches up sooner than a new copy
                     due = 0.0
+                if self._is_replaced_after_force(id):
+                    due = 0.0
                 found[id] = Absence(why, seconds, max(0.0, due, maintained.get(id, 0)),
                                     id in maintained)
         return found
+
+    def _is_replaced_after_force(self, id: str) -> bool:
+        """Return whether a forced start has left this storage out, and a new one waits for its
+        place.  The old database cannot return, and the site may have only one copy meanwhile."""
+        table, floor = self._tables.in_force, self._floor.current
+        if floor is None or not floor.lifted or id not in self._replacing.matches():
+            return False
+        kept = [cut.kept for cut in table.cuts if cut.kept]
+        return bool(kept) and self._members.known[id].identity not in kept[-1]
 
     def _is_most_away(self) -> bool:
         """Return whether this looks like an outage of the network or of a zone.  A machine that
@@ -236,6 +247,8 @@ class Rebuilding:
         reason = 'rebuild-after is ' + period_words(period)
         if self._floor.below:
             reason = 'commits wait for a second copy'
+        elif any(map(self._is_replaced_after_force, lost)):
+            reason = 'a forced start has left it out'
         if self._adopt(table):
             return
         may_rebuild = lost and not self._is_most_away()
