@@ -20,7 +20,7 @@ START_IT = ('%s. Start every server of NEO_MASTERS, with an empty volume if its 
             ' repeat this command')
 STILL_RUNNING = ('the site is running on %s, so a restore would lose commits. The status of this'
                  ' server says why it has not joined. To go back in time, run this command there')
-CAN_START = ('the remaining volumes have a copy of all data, which is newer than the backup. Run'
+CAN_START = ('the remaining volumes have every commit of the backup, and perhaps later ones. Run'
              ' `neoctl start --force` instead')
 UNLISTED = ('the cluster also has nodes on %s, whose copies a restore must not ignore: see'
             ' "Emergencies on several machines" in docs/growing.md')

@@ -6,6 +6,7 @@ from typing import NamedTuple
 
 from ..cluster.addresses import readable
 from ..protocol.types import PlaceState, ServerState
+from .survivors import advice_after_loss
 
 IN_BACKUP = ('this cluster is new, and the site is in the backup of the server %s. If the volumes'
              ' are lost, run `neoctl restore --in-place` there. To begin an empty site, run'
@@ -23,8 +24,7 @@ LEFT_OVER = ('this volume belongs to another cluster than the site on the other 
 CONTESTED = ('another site is running on %s, and only the backup can tell which one is outdated. If'
              ' this server cannot read its backup, see its log')
 STRANGER = 'the volume of the server %s belongs to another cluster: see the log there'
-FORCE = ('the volumes of %s are empty, so the cluster cannot start, although the others may have'
-         ' all commits. If the earlier volumes are lost, run `neoctl start --force`')
+WITHOUT = 'the cluster cannot start without the data of %s. %s'
 INCOMPLETE = ('a new site begins only once all of its servers answer, but %s. If the site is new,'
               ' and has one server so far, remove the others from NEO_MASTERS: it can grow later')
 ALONE = 'the site still runs on one server, because %s'
@@ -272,8 +272,13 @@ def _why_contested(view: View) -> str:
 def _why_down(view: View) -> str:
     if view.cluster is not None or not view.has_waited or view.running_strangers:
         return ''
+    missing = sorted([member.host for member in view.empty] + [peer.host for peer in view.absent])
+    survivors = _those(view.members, lambda state: state.copies > len(missing))
+    if survivors and view.listed < 2 * len(missing):
+        states = {member.host: member.state for member in view.members}
+        return WITHOUT % (' and '.join(missing), advice_after_loss(states, view.own.host))
     if has_lost_majority(view):
-        return (FORCE if has_every_copy(view) else LOST) % hosts(view.empty)
+        return LOST % hosts(view.empty)
     why = why_not_together(view)
     if len(view.empty) < len(view.members):
         return '' if view.absent else why

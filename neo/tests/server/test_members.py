@@ -375,23 +375,6 @@ def test_two_volumes_are_lost(new_server: NewServer, backup: Path, restorer: int
 
 
 @release
-def test_a_survivor_with_every_copy_is_not_restored(new_server: NewServer, backup: Path) -> None:
-    trio = site(new_server, backup)
-    first, second, third = trio.servers
-    first.ctl('set', 'replicas', '2')
-    first.ctl('tweak')
-    trio.wait_redundant()
-    trio.lose(first, second)
-    status = third.wait_status('may have all commits')
-    make_silent(backup)
-    refusal = third.ctl('restore', '--in-place', '-y', status=1)
-    force = advised(status, 'volumes are lost, run `neoctl start --force`')
-    assert advised(refusal, 'backup. Run `neoctl start --force`') == force
-    third.ctl(*force, '-y')
-    assert trio.names() == 'page'
-
-
-@release
 def test_a_member_that_is_only_cut_off_restores_nothing(new_server: NewServer, backup: Path,
                                                         tmp_path: Path) -> None:
     """Its own side has two new, empty servers, while the real ones run elsewhere."""

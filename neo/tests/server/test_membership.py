@@ -222,6 +222,15 @@ def test_a_survivor_with_every_copy_needs_no_restore(copies: int, command: str) 
     assert command in stands(member('a'), member('b'), survivor, has_waited=True).why_down
 
 
+def test_servers_that_do_not_answer_may_be_lost_too() -> None:
+    survivor = old('a', False, copies=3)
+    for second in member('b'), Absent('b', 'timed out'):
+        why_down = stands(survivor, second, SILENT, has_waited=True).why_down
+        assert 'without the data of b and c' in why_down
+    assert not stands(survivor, old('b', False, copies=3), SILENT, has_waited=True).why_down
+    assert not stands(survivor, SILENT, has_waited=True).why_down
+
+
 def test_empty_volumes_that_form_no_cluster_say_why() -> None:
     empty = view(member('a'), member('b'), member('c'), has_waited=True)
     assert not has_lost_majority(empty) and 'restore --in-place' in standing(empty, '').why_down
