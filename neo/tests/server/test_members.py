@@ -36,9 +36,11 @@ def site(new_server: NewServer, backup: Path) -> Trio:
 
 
 def site_with_one_volume_left(new_server: NewServer, backup: Path) -> Trio:
-    """The first two servers have lost theirs."""
+    """The first two servers have lost theirs, and the cluster kept two copies."""
     trio = site(new_server, backup)
     first, second, third = trio.servers
+    first.ctl('set', 'replicas', '1', '-y')
+    first.ctl('tweak')
     # Until its first beat, a writer thinks that it is alone, and would never fall silent.
     claims = Claims(str(third.directory))
     wait_for(lambda: claims.is_wanted or not claims.saved.read(), 'a beat of the writer')
