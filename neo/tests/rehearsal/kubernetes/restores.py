@@ -1,4 +1,4 @@
-"""The site is restored from its bucket."""
+"""The site is restored from its bucket, or continues from its last volume."""
 import time
 
 from ..mishaps import expect
@@ -8,6 +8,8 @@ from .site import INSTALL, PAGE, PODS, Site
 
 LAST_NIGHT = 'Go back to last night'
 LOSS = 'Restore after losing the volumes'
+SURVIVOR = 'emergencies', 'Two of three volumes are lost'
+IN_DOCKER, IN_POD = 'docker exec -it NEO', 'kubectl exec -it neo-0 --'
 LAST_MINUTE = 65.0      # seconds: the backup's interval, and the time that it takes to upload
 
 
@@ -52,8 +54,12 @@ def lose_two_volumes(site: Site) -> None:
         node.replace_disk()
         node.boot()
     site.wait_for_servers()
-    _restore(site, lost_at)
-    site.kubernetes.type('kubectl exec neo-0 -- sh -c "ls set-aside-*/storage.sqlite"')
+    force, = site.lab.manual.block(*SURVIVOR)
+    site.converse(force.replace(IN_DOCKER, IN_POD))
+    site.application.start_after_restore(lost_at)
+    resume = site.lab.manual.quoted(*SURVIVOR, IN_DOCKER + ' neoctl resume')
+    site.converse(resume.replace(IN_DOCKER, IN_POD))
+    site.wait_for_backup()
 
 
 def lose_everything(site: Site) -> None:

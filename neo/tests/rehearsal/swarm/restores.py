@@ -1,4 +1,4 @@
-"""The site is restored from its bucket."""
+"""The site is restored from its bucket, or continues from its last volume."""
 import time
 
 from ..mishaps import expect
@@ -7,6 +7,7 @@ from .site import MACHINES, PAGE, Site
 
 LAST_NIGHT = 'Go back to last night'
 LOSS = 'Restore after losing two or all volumes'
+SURVIVOR = 'emergencies', 'Two of three volumes are lost'
 LAST_MINUTE = 65.0      # seconds: the backup's interval, and the time that it takes to upload
 
 
@@ -54,8 +55,11 @@ def lose_two_machines(site: Site) -> None:
     for service in 'neo2', 'neo3':
         site.swarm.join(site.swarm.install(MACHINES[service]), 'manager')
     site.wait_for_servers()
-    _restore(site, lost_at)
-    site.type('docker exec NEO sh -c "ls set-aside-*/storage.sqlite"')
+    command, = site.lab.manual.block(*SURVIVOR)
+    _converse(site, command)
+    site.application.start_after_restore(lost_at)
+    _converse(site, site.lab.manual.quoted(*SURVIVOR, 'docker exec -it NEO neoctl resume'))
+    site.wait_for_backup(site.last_tid())
 
 
 def lose_everything(site: Site) -> None:
