@@ -11,10 +11,12 @@ import threading
 import time
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
+from functools import partial
 from typing import NamedTuple
 
 from ...client.blobs.bucket.fencing import Fence, Window
 from ...client.blobs.bucket.prefix import BucketClient, Listed
+from ...client.blobs.bucket.tasks import Task
 from ...client.exception import BucketRefused, MissingObject, NEOStorageError
 from ...history.errors import Interrupted
 from .coordination import Coordination, Identity, LeaseLost
@@ -59,6 +61,7 @@ class Lease:
         host = re.sub('[^A-Za-z0-9]', '-', socket.gethostname())
         self.name = '%s.%d.%d@%s.%s' % (kind, term, os.getpid(), host, os.urandom(8).hex())
         self.keys: list[str] = []       # that may be valid; the last one is in use
+        self.retired: list[str] = []    # earlier keys, which have yet to be deleted
         self._writes = 0
         self.stamp = self.sent = 0.0    # its last renewal: by the store's clock, and by ours
         self.has_lapsed = False
@@ -66,6 +69,7 @@ class Lease:
     def next_key(self) -> str:
         if not self._writes % VERSIONS:
             key = '%s%s.%06d' % (FOLDER, self.name, self._writes // VERSIONS)
+            self.retired += self.keys[:-1]
             self.keys = [*self.keys[-1:], key]
         self._writes += 1
         return self.keys[-1]
@@ -173,7 +177,9 @@ class Leases(Coordination):
         return True
 
     def confirm(self) -> None:
-        self._renew()
+        # A listing saves a request, but it keeps growing if this process cannot delete its keys.
+        if self._may_delete or not self._renew_alone():
+            self._renew()
         self.check()
 
     def now(self) -> float:
@@ -347,6 +353,11 @@ class Leases(Coordination):
             lease.has_lapsed = True
         else:
             lease.sent, lease.stamp = sent, stamp
+        if lease.retired:
+            # A deletion that stalls must not delay a renewal.  If it fails, the next writer
+            # removes the key.
+            Task(partial(self._delete, lease.retired))
+            lease.retired = []
 
     def _write(self, leases: list[Lease]) -> None:
         sent = time.monotonic()

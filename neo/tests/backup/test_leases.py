@@ -197,6 +197,53 @@ def test_leases_end_without_deletion_and_have_few_versions(
 
 
 @pytest.mark.long
+@pytest.mark.parametrize('job', ['writing', 'reading'])
+def test_a_lease_that_lasts_deletes_its_earlier_keys(job: str,
+                                                     monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(leases, 'VERSIONS', 1)
+    holder, client = process(new_prefix(), term=SHORT)
+
+    def numbers() -> list[int]:
+        keys = [listed.key for listed in client.list(FOLDER) if listed.key != leases.BELL]
+        return sorted(int(key.rpartition('.')[2]) for key in keys)
+    with getattr(holder, job)():
+        wait_for(lambda: numbers()[0] > 0, 'the deletion of the first key')
+        assert len(numbers()) <= 3
+    wait_for(lambda: not numbers(), 'the end of the lease')
+
+
+def test_a_stalled_deletion_of_an_earlier_key_delays_no_renewal(
+        proxy: FaultyStore, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(leases, 'VERSIONS', 1)
+    writer, _ = process(new_prefix(), proxy)
+    stall = Hold()
+    proxy.inject(stall, 'DELETE', FOLDER, times=1)
+    with writer.writing():
+        try:
+            while proxy.count('DELETE', FOLDER) < 3:
+                writer.confirm()
+        finally:
+            stall.release()
+
+
+@pytest.mark.long
+def test_a_writer_that_cannot_delete_its_keys_does_not_list_them_for_each_file(
+        proxy: FaultyStore, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(leases, 'VERSIONS', 1)
+    writer, client = process(new_prefix(), proxy)
+    proxy.inject(denied, 'DELETE')
+
+    def confirms_without_listing() -> bool:
+        listings = proxy.count('GET', 'list-type')
+        writer.confirm()
+        return proxy.count('GET', 'list-type') == listings
+    with writer.writing():
+        # The store dates a lease in whole seconds, and only a later date proves the renewal.
+        wait_for(confirms_without_listing, 'a renewal without a listing', interval=1.1)
+        client.put('file', b'')
+
+
+@pytest.mark.long
 def test_a_stalled_renewal_is_repeated_in_time(proxy: FaultyStore) -> None:
     writer, _ = process(new_prefix(), proxy, leases.TERM)
     with writer.writing():
