@@ -69,6 +69,8 @@ class Admission:
         self._volume = volume
         self._verdict: Verdict | None = None    # the last one that the job has reported
         self._problem = ''              # of the job
+        self._record: object = None     # of the writer, as the job has last seen it
+        self._record_since = now
         self._is_missing = False        # the directory, at the time of that problem
         self._now = now
         self._looks_until = -inf
@@ -103,6 +105,9 @@ class Admission:
         self._problem = message.get('problem', self._problem)
         if 'problem' in message:
             self._is_missing = bool(message.get('is_missing'))
+        if 'record' in message and message['record'] != self._record:
+            self._record = message['record']
+            self._record_since = message['record_since']
         if 'verdict' in message:
             self._verdict = Verdict[message['verdict']]
         if message.get('is_up_to_date') and self._is_looking:
@@ -185,6 +190,12 @@ class Admission:
         if self._verdict:
             return PlaceState.TAKEN
         return PlaceState.UNREADABLE if self._problem else PlaceState.UNKNOWN
+
+    @property
+    def watch(self) -> Message:
+        """The writer's `record` that the jobs have last seen, and the `seconds` since they first
+        saw it."""
+        return {'record': self._record, 'seconds': self._now - self._record_since}
 
     @property
     def _is_looking(self) -> bool:

@@ -1,4 +1,5 @@
 """The backup of a neoserver's site: whose it is, and how another cluster takes it over."""
+import math
 import time
 from collections.abc import Callable, Mapping
 from contextlib import closing, suppress
@@ -13,14 +14,15 @@ from ..backup.store.errors import BackupError
 from ..backup.store.timeline_record import ACCEPTED
 from ..cluster.ids import tid_at
 from ..history.errors import MigrationError
+from ..local import control
 from ..protocol.types import RestoreEnd
 from ..restoring import places
 from ..restoring.recovery import NO_CLUSTER
 from ..variables import cleaned
 from .admission import STAGING
-from .right_to_write import Record, silence_left
+from .right_to_write import SILENCE, Record
 from .volume import Volume, is_unmounted_backup
-from .writer import POLL, Superseded, Writer, age_of
+from .writer import POLL, Superseded, Writer
 
 FAILURES = *NO_CLUSTER, MigrationError, POSError, TransientError, OSError, ValueError
 IN_USE = ('another server is still writing the backup in %s, so this one must not continue it. If'
@@ -77,7 +79,7 @@ class BackupPlace:
         record = self.writer.read()
         if record is None or self.writer.is_own(record):
             return record
-        seconds = silence_left(age_of(record))
+        seconds = self._silence_left(record)
         if seconds:
             say('checking for %d s that no other server is writing to %s' % (seconds, self.place))
         if self.writer.stays(record, seconds):
@@ -89,7 +91,7 @@ class BackupPlace:
         """Raise InUse if this very cluster is still writing, although this member sees it down.
         Only a running cluster changes the token."""
         record = self.writer.read()
-        seconds = silence_left(age_of(record)) if record else 0
+        seconds = self._silence_left(record) if record else 0
         if not (record and seconds):
             return
         say('checking for %d s that no server of this cluster is still writing to %s'
@@ -100,6 +102,16 @@ class BackupPlace:
             found = self.writer.read()
             if found is None or found.token != record.token:
                 raise InUse(CUT_OFF % self.place)
+
+    def _silence_left(self, record: Record) -> int:
+        """Return for how many more seconds the record must stay as it is.  The server of this
+        volume may have seen the very same one earlier, as while the operator read its status."""
+        watched = 0.0
+        with suppress(control.ControlError):
+            watch = control.ask(str(self._volume.path), control.DESCRIBE).get('watch')
+            if watch and watch['record'] == list(record):
+                watched = watch['seconds']
+        return max(0, math.ceil(SILENCE - watched))
 
     def check_unchanged(self, seen: Record | None) -> None:
         """Raise InUse if another cluster has written since `check_unused`."""

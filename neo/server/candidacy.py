@@ -38,6 +38,7 @@ class Candidacy:
 
     def become_writer(self) -> Record:
         """Wait until this member writes the backup, and return its first record."""
+        self._report_record()
         self._report_first_impression()
         self._admit_early()
         unanswered = 0
@@ -53,6 +54,10 @@ class Candidacy:
                 if unanswered == MOST_UNANSWERED:
                     raise
                 time.sleep(1)
+
+    def _report_record(self) -> None:
+        """The time for which the server has watched the record shortens the wait of a restore."""
+        self._channel.send(record=self.lookout.record, record_since=self.lookout.since)
 
     def _report_first_impression(self) -> None:
         """Say what the volume alone can tell: its cluster may never start."""
@@ -87,6 +92,7 @@ class Candidacy:
     def _attempt(self) -> Record | None:
         files_before = self.lookout.files
         facts = self.lookout.look(self._wait_for_cluster())
+        self._report_record()
         decision = decide(facts)
         self._was_emptied |= decision.verdict is Verdict.EMPTIED
         is_standing_by = facts.turn is Turn.OTHER       # then new files may be the writer's own

@@ -14,7 +14,6 @@ from .last_place import LastPlace, Sighting
 from .own_cluster import OwnCluster
 from .right_to_write import Data, Facts, Record, Turn, is_own, was_writer
 from .volume import Volume
-from .writer import age_of
 
 AS_DATA = {Coverage.ALL: Data.ALL, Coverage.LACKING: Data.LACKING,
            Coverage.UNSETTLED: Data.UNSETTLED}
@@ -23,7 +22,8 @@ OF_THIS_CLUSTER = AS_DATA.values()
 
 class Lookout:
     """As of the last look, `location` is the cluster's own backup, which has so many `files`, and
-    `error` says why the data was unknown.  The methods raise FAILURES."""
+    `error` says why the data was unknown.  The `record` has been the same `since` that monotonic
+    time.  The methods raise FAILURES."""
 
     def __init__(self, site: BackupPlace, volume: Volume, cluster: OwnCluster) -> None:
         self.location = ''
@@ -38,8 +38,7 @@ class Lookout:
             self._address += ' ' + endpoint_in(os.environ)
         self._last_place = LastPlace(str(volume.path))
         self.record = site.writer.read()
-        self._age = age_of(self.record)
-        self._since = time.monotonic()
+        self.since = time.monotonic()
         self._has_changed = False
 
     def _read_record(self) -> None:
@@ -48,8 +47,7 @@ class Lookout:
             # A record that appears may have come with a disk, or from the off-site copy.
             self._has_changed |= self.record is not None
             self.record = record
-            self._age = age_of(record)
-            self._since = time.monotonic()
+            self.since = time.monotonic()
 
     def _read_record_and_claims(self) -> None:
         """The member with the turn may replace the record before the primary answers, even several
@@ -86,8 +84,7 @@ class Lookout:
         has_site = is_complete and data in OF_THIS_CLUSTER
         has_changed, self._has_changed = self._has_changed, False
         return Facts(record, claims.of(record.site) if record else claims.latest(), data,
-                     claims.turn, self._age, max(0.0, began - self._since), has_changed,
-                     has_own_clock=not self._site.backups.is_bucket,
+                     claims.turn, max(0.0, began - self.since), has_changed,
                      may_be_other_disk=record is not None and writer.may_be_other_disk(record),
                      saved_in=self._saved_in(data),
                      is_new=self._volume.awaits_restore and not has_site,

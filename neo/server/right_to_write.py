@@ -3,7 +3,10 @@
 
 The writer keeps replacing a random token in a record of the backup, and its cluster notes each
 token first.  So the record shows whether the last writer was a member of this cluster, and whether
-that writer is alive.  The transactions show whether this cluster could take its place."""
+that writer is alive.  The transactions show whether this cluster could take its place.
+
+Only watching the record proves that its writer is silent.  Its date comes from the clock of a store
+or a file server, which may differ from ours by any amount."""
 from dataclasses import dataclass
 from enum import Enum, auto
 from typing import NamedTuple
@@ -14,7 +17,6 @@ from ..protocol.types import WriterClaim
 BEAT = 10.0                     # seconds between two tokens
 NEXT_BEAT = 1.5 * BEAT          # … after which a living writer has certainly changed the record
 SILENCE = 60.0                  # … after which another cluster may take over: a restart takes less
-SKEW = 900.0                    # … by which the clocks may differ: S3 accepts no more
 HALF = 16                       # characters of a token
 
 
@@ -57,10 +59,8 @@ class Facts:
     claim: WriterClaim | None   # the cluster's, to that record; without a record, its latest one
     data: Data
     turn: Turn = Turn.OWN
-    age: float = 0              # of the record, in seconds, when this member first saw it
-    watched: float = 0          # seconds since then
+    watched: float = 0          # seconds since this member first saw that record
     has_changed: bool = False   # this member has just seen another record there
-    has_own_clock: bool = False         # the age is reliable, as in a directory
     may_be_other_disk: bool = False     # it is a directory, and another member has written last
     # The tenure in which this very place was last known to have a backup of this cluster.
     saved_in: str | None = None
@@ -120,14 +120,6 @@ def was_writer(claim: WriterClaim) -> bool:
     return claim.token != SERVED or bool(claim.rival)
 
 
-def silence_left(age: float) -> float:
-    """Return for how many seconds a record of this age must stay as it is before a takeover."""
-    if age > SKEW + SILENCE:
-        return 0
-    # Our clock may be ahead of the medium's, so the age alone proves nothing.
-    return max(SILENCE - age, NEXT_BEAT)
-
-
 def _was_emptied(facts: Facts) -> bool:
     """New files there would let a mirror erase the last copy.  So only a person begins again, by a
     takeover, which starts a new tenure."""
@@ -158,7 +150,7 @@ def _as_stranger(facts: Facts, record: Record) -> Decision:
     """A place without a site is free, unless its writer has yet to finish a first file."""
     if facts.data is not Data.NO_SITE or facts.has_changed:
         return Decision(Verdict.FOREIGN)
-    seconds = 0 if record.has_stopped else silence_left(facts.age)
+    seconds = 0 if record.has_stopped else SILENCE
     return _after(seconds, facts, Verdict.TAKE_OVER, Verdict.UNDECIDED)
 
 
@@ -170,11 +162,7 @@ def _as_last_writer(facts: Facts, claim: WriterClaim, record: Record) -> Decisio
     if facts.data is Data.OF_OTHER_CLUSTER and not facts.is_new:        # a takeover was interrupted
         return Decision(Verdict.FOREIGN)
     # A writer that has crashed looks like a fresh copy of one that is alive.
-    seconds = NEXT_BEAT
-    if record.has_stopped or facts.age > SKEW:
-        seconds = 0
-    elif facts.has_own_clock:
-        seconds -= facts.age
+    seconds = 0 if record.has_stopped else NEXT_BEAT
     return _after(seconds, facts, Verdict.WRITE, Verdict.WAIT)
 
 
@@ -189,7 +177,7 @@ def _as_former_writer(facts: Facts, claim: WriterClaim, record: Record) -> Decis
         return outdated
     # A cluster that has served keeps serving meanwhile.
     meanwhile = Verdict.WATCH if outdated.verdict is Verdict.OUTDATED else Verdict.FOREIGN
-    decision = _after(silence_left(facts.age), facts, Verdict.TAKE_OVER, meanwhile)
+    decision = _after(SILENCE, facts, Verdict.TAKE_OVER, meanwhile)
     return decision._replace(claim=outdated.claim)
 
 

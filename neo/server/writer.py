@@ -209,11 +209,6 @@ class Writer:
                 medium.remove(other)
 
 
-def age_of(record: Record | None) -> float:
-    """Return the seconds since the record was written, by this machine's clock."""
-    return max(0.0, time.time() - record.written) if record else 0.0
-
-
 def _is_record(file: Listed) -> bool:
     return file.name.rpartition('/')[2].isdecimal()
 

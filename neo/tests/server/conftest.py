@@ -14,6 +14,13 @@ def backup(tmp_path):
 
 
 @pytest.fixture
+def without_watch(monkeypatch: pytest.MonkeyPatch) -> None:
+    """This process, and its forks, need not watch the record of another writer for a minute."""
+    for module in 'right_to_write', 'backup_place':
+        monkeypatch.setattr('neo.server.%s.SILENCE' % module, 0)
+
+
+@pytest.fixture
 def volume(tmp_path: Path) -> Volume:
     (tmp_path / 'volume').mkdir()
     return Volume(str(tmp_path / 'volume'))

@@ -17,13 +17,16 @@ from ...client.Storage import Storage
 from ...local.control import TO_PAGE, node_ports
 from ...local.ports import Port
 from ...restoring.places.interface import WRITER
-from ...server.right_to_write import SILENCE, SKEW
 from ..daemons import DEADLINE, wait_for
 from ..forkserver import ROOT
 from ..needs import CLUSTER, need
 
 TIMEOUT = 150.0                 # seconds for a command, which may watch a backup for a minute
 PORTS = 20000, 30000            # below those that the kernel gives to outgoing connections
+LONG_AGO = 1_000_000_000        # the date of a record whose writer a test has declared silent
+# Runs a program that does not watch such a record for a minute.
+WITHOUT_WATCH = ('import runpy, neo.server.right_to_write as rules; rules.SILENCE = 0;'
+                 ' runpy.run_module(%r, run_name="__main__", alter_sys=True)')
 
 
 class Server:
@@ -48,12 +51,20 @@ class Server:
                for name, value in self.variables.items() if value is not None}
         return {**os.environ, 'PYTHONPATH': str(self.checkout), 'NEO_CTL_FILE': '', **own}
 
+    def _command(self, program: str, *arguments: object) -> list[str]:
+        module = 'neo.scripts.' + program
+        options = ['-m', module]
+        places = self.variables.get('BACKUP'), *arguments
+        if self.checkout == Path(ROOT) and any(map(_was_made_silent, places)):
+            options = ['-c', WITHOUT_WATCH % module]
+        return [*self.wrapper, sys.executable, *options, *map(str, arguments)]
+
     # -- the process ------------------------------------------------------------------------------
     def start(self) -> 'Server':
         with open(self._log, 'wb') as log:
             self.process = subprocess.Popen(
-                [*self.wrapper, sys.executable, '-m', 'neo.scripts.neoserver'], cwd='/',
-                env=self.environment, stdin=subprocess.DEVNULL, stdout=log)
+                self._command('neoserver'), cwd='/', env=self.environment,
+                stdin=subprocess.DEVNULL, stdout=log)
         self.wait_log('admin of cluster')
         return self
 
@@ -89,7 +100,7 @@ class Server:
     # -- commands, as `exec` runs them ------------------------------------------------------------
     def run(self, program: str, *arguments: object, status: int | None = 0) -> str:
         done = subprocess.run(
-            [*self.wrapper, sys.executable, '-m', 'neo.scripts.' + program, *map(str, arguments)],
+            self._command(program, *arguments),
             cwd='/', env=self.environment, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT, text=True, timeout=TIMEOUT)
         assert status in (None, done.returncode), done.stdout
@@ -97,7 +108,7 @@ class Server:
 
     def popen(self, program: str, *arguments: object) -> subprocess.Popen[bytes]:
         return subprocess.Popen(
-            [*self.wrapper, sys.executable, '-m', 'neo.scripts.' + program, *map(str, arguments)],
+            self._command(program, *arguments),
             cwd='/', env=self.environment, stdin=subprocess.DEVNULL, start_new_session=True)
 
     def ctl(self, *arguments: object, status: int | None = 0) -> str:
@@ -169,10 +180,17 @@ def _reserve_ports(stack: ExitStack) -> int:
 
 
 def make_silent(backup: Path) -> None:
-    """Make the backup look as it does long after its writer has stopped."""
-    long_ago = time.time() - 2 * (SKEW + SILENCE)
+    """Spare the servers and commands that start from now on the wait for the backup's writer, until
+    that writes again.  The product ignores the date: `Server` lowers their limit."""
     for path in (backup / WRITER).iterdir():
-        os.utime(path, (long_ago, long_ago))
+        os.utime(path, (LONG_AGO, LONG_AGO))
+
+
+def _was_made_silent(place: object) -> bool:
+    with suppress(OSError):             # it may be no directory, or its writer may be at work
+        records = Path(str(place).strip('"'), WRITER).iterdir()
+        return any(path.stat().st_mtime == LONG_AGO for path in records)
+    return False
 
 
 def files_of(backup: Path) -> set[str]:

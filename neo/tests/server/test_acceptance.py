@@ -25,12 +25,12 @@ from .backends import backend_of
 from .servers import files_of, lost_site, make_silent
 
 
-def test_a_copy_with_the_id_of_the_backup_begins_a_new_generation(new_server, backup):
+def test_a_copy_with_the_id_of_the_backup_begins_a_new_generation(new_server, backup,
+                                                                  without_watch):
     directory = str(new_server('copy').start().directory)
     with Directory(str(backup)).writing() as folder:
         name = add(folder, summary(0, 10, cluster_id=OwnCluster(directory).id()))
     BackupPlace(str(backup), None, str(new_server('original').start().directory)).claim(None)
-    make_silent(backup)
     assert accept(Backup(str(backup), '30d', None), directory).is_backed_up
     kept, = backup.rglob(str(name))
     assert kept.parent.match('earlier-*')

@@ -11,7 +11,6 @@ from functools import partial
 import pytest
 
 from ...backup.store.directory import Directory
-from ...cluster.table.blob_settings import url_of
 from ...cluster.writer_claims import ALIVE
 from ...local.control import CONF
 from ...local.forked import fork
@@ -23,22 +22,21 @@ from ...server.backup_place import BackupPlace, InUse
 from ...server.claims import Claims
 from ...server.lookout import Lookout
 from ...server.own_cluster import OwnCluster
-from ...server.right_to_write import BEAT, SILENCE, Verdict, decide
+from ...server.right_to_write import BEAT, Verdict, decide
 from ...server.settings import Backup
 from ...server.shared_disk import reserve_of
 from ...server.volume import Volume
 from ..backup.handmade import add, begun, summary
-from ..buckets import new_prefix
 from ..daemons import wait_for
 from ..full_disk import SmallDisk
 from ..rights import as_everybody
-from .servers import files_of, make_silent
+from .servers import files_of
 
 FUTURE = 1 << 62                # a tid that no cluster has reached
 
 
 @pytest.fixture
-def places(two_volumes, backup):
+def places(two_volumes, backup, without_watch):
     """The backup, as each of two clusters sees it."""
     return [BackupPlace(str(backup), None, directory) for directory in two_volumes]
 
@@ -111,7 +109,6 @@ def add_commit(backup, directory, tid):
 def test_a_writer_that_returns_while_a_person_decides_keeps_its_backup(places, backup):
     production, new = places
     beat(production)
-    make_silent(backup)
     seen = new.check_unused(print)
     new.check_unchanged(seen)
     beat(production)
@@ -136,7 +133,6 @@ def test_after_a_failed_acceptance_a_cluster_counts_as_having_served(places, two
     old, new = places
     record = beat(old)
     new.claim(new.writer.read())
-    make_silent(backup)
     without_key = Backup(str(backup), '30d', str(tmp_path / 'missing.key'))
     assert not accept(without_key, two_volumes[0]).is_backed_up
     assert (has_right(old), has_right(new)) == (False, True)
@@ -156,7 +152,6 @@ def test_a_copy_gives_the_right_up_again_if_it_cannot_begin_a_generation(places,
                                                                          backup):
     production, copy = places
     beat(production)
-    make_silent(backup)
     add_commit(backup, two_volumes[1], 1)
     with Directory(str(backup)).writing():
         assert not accept(Backup(str(backup), '30d', None), two_volumes[1]).is_backed_up
@@ -173,12 +168,11 @@ def test_a_record_that_changes_while_the_data_is_compared_is_watched_anew(places
             return super().client(description)
 
     beat(production)
-    make_silent(backup)
     add_commit(backup, two_volumes[1], FUTURE)
     cluster = Overtaken(two_volumes[1])
     facts = Lookout(copy, Volume(two_volumes[1]), cluster).look(cluster.description())
     assert facts.record == production.writer.read()
-    assert facts.has_changed and facts.watched == 0 and facts.age < SILENCE
+    assert facts.has_changed and facts.watched == 0
 
 
 class Member:
@@ -243,18 +237,6 @@ def test_a_record_that_is_replaced_during_a_check_is_judged_again(
     go_on()
     member = Member(two_volumes[0], place, tmp_path / 'member', [go_on])
     assert has_right(member.site) is not is_mirror
-
-
-@pytest.mark.release
-def test_only_a_directory_has_the_clock_of_this_machine(places, two_volumes):
-    def has_own_clock(site):
-        lookout = Lookout(site, Volume(two_volumes[0]), cluster)
-        return lookout.look(cluster.description()).has_own_clock
-
-    cluster = OwnCluster(two_volumes[0])
-    prefix = new_prefix()
-    with closing(BackupPlace(url_of(prefix), None, two_volumes[0], prefix.endpoint)) as bucket:
-        assert has_own_clock(places[0]) and not has_own_clock(bucket)
 
 
 @pytest.mark.parametrize('writer, tid, is_early', [(0, 1, True), (0, FUTURE, False), (1, 1, False)])

@@ -70,7 +70,7 @@ def kept(server: Server) -> list[Path]:
 
 
 @pytest.fixture
-def server(new_server: NewServer, backup: Path) -> Server:
+def server(new_server: NewServer, backup: Path, without_watch: None) -> Server:
     return new_server('volume', BACKUP=backup)
 
 
@@ -142,6 +142,7 @@ def test_a_damaged_database_that_cannot_move_is_erased(server: Server) -> None:
         server.stop()
 
 
+@pytest.mark.usefixtures('without_watch')
 def test_a_full_disk_is_no_reason_for_new_files(disk: SmallDisk, new_server: NewServer,
                                                 backup: Path) -> None:
     stopped_site(new_server('lost', BACKUP=backup))
@@ -165,6 +166,7 @@ def test_nothing_moves_if_the_backup_cannot_be_restored(server: Server, backup: 
     assert not kept(server) and not server.refuses_applications()
 
 
+@pytest.mark.usefixtures('without_watch')
 def test_an_outdated_volume_without_room_keeps_its_site(
         disk: SmallDisk, new_server: NewServer, backup: Path, tmp_path: Path) -> None:
     server = new_server('disk/volume', BACKUP=backup)

@@ -6,12 +6,11 @@ import pytest
 from ...cluster.writer_claims import ALIVE, OUTDATED, SERVED, merged
 from ...protocol.limits import MAX_WRITER_CLAIMS
 from ...protocol.types import WriterClaim
-from ...server.right_to_write import (NEXT_BEAT, SILENCE, SKEW, Data, Decision, Facts, Record, Turn,
-                                      Verdict, decide, is_own, next_beat, silence_left)
+from ...server.right_to_write import (NEXT_BEAT, SILENCE, Data, Decision, Facts, Record, Turn,
+                                      Verdict, decide, is_own, next_beat)
 
 TENURE = 'a' * 16
 FRESH = 'f' * 16 + 'e' * 16
-LONG_AGO = 2 * SKEW
 
 
 def token(number, tenure=TENURE):
@@ -27,7 +26,7 @@ def verdict(first, rival, beat=4):
 
 
 RECORD = Record('site', 7, token(7), written=1000)
-PRODUCTION = Facts(RECORD, claim(6), Data.ALL, age=LONG_AGO)
+PRODUCTION = Facts(RECORD, claim(6), Data.ALL, watched=SILENCE)
 SNAPSHOT = replace(PRODUCTION, claim=claim(4))
 WATCHING = replace(SNAPSHOT, claim=verdict(OUTDATED, RECORD.token))
 STRANGER = replace(PRODUCTION, claim=None)
@@ -40,10 +39,9 @@ CASES = [
     (PRODUCTION, {}, Verdict.WRITE),
     (PRODUCTION, {'claim': claim(7)}, Verdict.WRITE),
     (PRODUCTION, {'claim': claim(50)}, Verdict.WRITE),          # the backup is from a mirror
-    (PRODUCTION, {'age': 0, 'record': STOPPED}, Verdict.WRITE),
-    (PRODUCTION, {'age': SKEW}, Verdict.WAIT, NEXT_BEAT),
-    (PRODUCTION, {'age': 5, 'has_own_clock': True, 'watched': 4}, Verdict.WAIT, NEXT_BEAT - 9),
-    (PRODUCTION, {'age': 5, 'watched': NEXT_BEAT}, Verdict.WRITE),
+    (PRODUCTION, {'watched': 0, 'record': STOPPED}, Verdict.WRITE),
+    (PRODUCTION, {'watched': 4}, Verdict.WAIT, NEXT_BEAT - 4),
+    (PRODUCTION, {'watched': NEXT_BEAT}, Verdict.WRITE),
     (PRODUCTION, {'turn': Turn.OTHER}, Verdict.WAIT),
     (PRODUCTION, {'turn': Turn.UNRULED}, Verdict.WRITE),
     (PRODUCTION, {'data': Data.UNSETTLED}, Verdict.WRITE),
@@ -59,11 +57,11 @@ CASES = [
     (PRODUCTION, {'claim': verdict(OUTDATED, ALIVE, 7)}, Verdict.WRITE),
     # A snapshot.
     (SNAPSHOT, {}, Verdict.TAKE_OVER, 0, FIRST_SIGHT),
-    (SNAPSHOT, {'age': 20}, Verdict.WATCH, SILENCE - 20, FIRST_SIGHT),
-    (SNAPSHOT, {'age': 0, 'record': STOPPED}, Verdict.WATCH, SILENCE, FIRST_SIGHT),
-    (SNAPSHOT, {'age': 0, 'is_serving': True}, Verdict.FOREIGN, SILENCE,
+    (SNAPSHOT, {'watched': 20}, Verdict.WATCH, SILENCE - 20, FIRST_SIGHT),
+    (SNAPSHOT, {'watched': 0, 'record': STOPPED}, Verdict.WATCH, SILENCE, FIRST_SIGHT),
+    (SNAPSHOT, {'watched': 0, 'is_serving': True}, Verdict.FOREIGN, SILENCE,
      verdict(SERVED, RECORD.token)),
-    (WATCHING, {'age': 20, 'watched': SILENCE - 20}, Verdict.TAKE_OVER),
+    (WATCHING, {}, Verdict.TAKE_OVER),
     (SNAPSHOT, {'turn': Turn.OTHER}, Verdict.WATCH),
     (SNAPSHOT, {'turn': Turn.UNRULED, 'is_serving': True}, Verdict.FOREIGN),
     (SNAPSHOT, {'is_new': True}, Verdict.FOREIGN),
@@ -86,14 +84,14 @@ CASES = [
     (STRANGER, {}, Verdict.FOREIGN),
     (STRANGER, {'claim': WriterClaim('site', 0, SERVED, FRESH, '')}, Verdict.FOREIGN),
     (STRANGER, {'data': Data.NO_SITE}, Verdict.TAKE_OVER),
-    (STRANGER, {'data': Data.NO_SITE, 'age': 0}, Verdict.UNDECIDED, SILENCE),
-    (STRANGER, {'data': Data.NO_SITE, 'age': 0, 'record': STOPPED}, Verdict.TAKE_OVER),
+    (STRANGER, {'data': Data.NO_SITE, 'watched': 0}, Verdict.UNDECIDED, SILENCE),
+    (STRANGER, {'data': Data.NO_SITE, 'watched': 0, 'record': STOPPED}, Verdict.TAKE_OVER),
     (STRANGER, {'data': Data.NO_SITE, 'has_changed': True}, Verdict.FOREIGN),
     # The record is missing.
     (NO_RECORD, {'data': Data.NO_SITE}, Verdict.TAKE_OVER),
     (NO_RECORD, {'data': Data.NO_SITE, 'turn': Turn.OTHER}, Verdict.UNDECIDED),
     (NO_RECORD, {'data': Data.UNKNOWN}, Verdict.UNDECIDED),
-    (NO_RECORD, {}, Verdict.WAIT, NEXT_BEAT),
+    (NO_RECORD, {'watched': 0}, Verdict.WAIT, NEXT_BEAT),
     (NO_RECORD, {'watched': NEXT_BEAT, 'data': Data.UNSETTLED}, Verdict.TAKE_OVER),
     (NO_RECORD, {'claim': None}, Verdict.FOREIGN),
     (NO_RECORD, {'is_new': True}, Verdict.FOREIGN),
@@ -124,12 +122,6 @@ def test_only_its_own_tenure_is_the_past_of_a_cluster():
     assert not is_own(claim(50), RECORD._replace(token=token(7, 'b' * 16)))
     assert not is_own(claim(6), RECORD._replace(token=token(99)))
     assert not is_own(None, RECORD) and not is_own(claim(7), None)
-
-
-@pytest.mark.parametrize('age, seconds', [(0, SILENCE), (SILENCE, NEXT_BEAT),
-                                          (SKEW + SILENCE, NEXT_BEAT), (LONG_AGO, 0)])
-def test_a_takeover_waits_although_the_clocks_differ(age, seconds):
-    assert silence_left(age) == seconds
 
 
 def test_a_beat_keeps_the_tenure_and_repeats_a_token_that_may_still_arrive():

@@ -26,7 +26,7 @@ class Member:
     verdict: Verdict | None = None
     writes: bool = False
     beat_at: float = 0
-    seen: tuple | None = None   # a record, its age, and the time
+    seen: tuple | None = None   # a record, and the time
 
     def restart_job(self):
         self.writes = False
@@ -140,11 +140,11 @@ class Life:
         if has_changed and self.is_foreign(cluster):
             cluster.foreign_seen.add(0)         # stands for the version that it saw before
         if is_other:
-            member.seen = record, self.now - record.written if record else 0, self.now
+            member.seen = record, self.now
         turn = self.ask(cluster, member)
         data = self.data_of(cluster)
-        _, age, since = member.seen
-        decision = decide(Facts(record, self.claim_of(cluster), data, turn, age, self.now - since,
+        _, since = member.seen
+        decision = decide(Facts(record, self.claim_of(cluster), data, turn, self.now - since,
                                 has_changed, saved_in=member.saved_in, is_new=cluster.is_new,
                                 is_serving=cluster.is_serving))
         self.judge_look(cluster, turn, decision.verdict)
