@@ -413,6 +413,7 @@ class Supervisor:
                 'is_failing': any(node.is_failing(self._now)
                                   for node in (self._master, self._storage)),
                 'has_lost_backup': self._admission.was_emptied,
+                'watch': self._admission.watch,
                 'needs_decision': self._admission.needs_decision}
 
     def _change(self, caller: Caller, request: str) -> None:

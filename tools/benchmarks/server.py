@@ -52,13 +52,29 @@ class NEOServer(NEO):
         server.terminate()
         server.wait(STOPPED_WITHIN)
         shutil.rmtree(self._volume)
-        self.end_silence()
+        self._date_record_back()
         self._serve()
+        self.end_silence()
+
+    def _date_record_back(self) -> None:
+        """NEO 2.9 does not watch a writer's record that seems old."""
+        for path in self.backup.glob('writer/*'):
+            os.utime(path, (0, 0))
 
     def end_silence(self) -> None:
-        """Spare a restore the wait for the old server."""
-        from neo.tests.server.servers import make_silent  # it needs pytest
-        make_silent(self.backup)
+        """Spare a restore the wait for the old server.  The time for which the new server has
+        seen the writer's record counts toward it."""
+        from neo.local import control
+        from neo.server.right_to_write import SILENCE
+
+        def has_watched() -> bool:
+            if not control.is_running(str(self._volume)):
+                return False
+            watch = control.ask(str(self._volume), control.DESCRIBE).get('watch')
+            return watch is None or bool(watch['record'] and watch['seconds'] >= SILENCE)
+
+        if not poll(has_watched, 2 * SILENCE, 1.0):
+            raise BenchError('the neoserver does not watch its backup')
 
     def wait_for_backup(self) -> None:
         with closing(Storage(self.address, 'bench', read_only=True)) as storage:
