@@ -17,6 +17,7 @@ from ..history.errors import MigrationError
 from ..local import control
 from ..protocol.types import RestoreEnd
 from ..restoring import places
+from ..restoring.backups import sources_of
 from ..restoring.recovery import NO_CLUSTER
 from ..variables import cleaned
 from .admission import STAGING
@@ -72,6 +73,20 @@ class BackupPlace:
             raise BackupError('%s has a backup that neoserver has not made: choose an empty place'
                               % other)
         return found
+
+    def clusters(self) -> set[bytes]:
+        """Return the ids of the clusters that have a backup there, and of those from whose backups
+        they were restored."""
+        found = set[bytes]()
+        newest = self.backups.newest() or self.place
+        for location in newest, *self.backups.before(newest):
+            # An earlier backup may be damaged, or have another key.
+            with suppress(*FAILURES), self.backups.access.opened(location) as directory:
+                directory.inspect()
+                if directory.any_file:
+                    found.add(directory.any_file.cluster_id)
+                found |= sources_of(directory)
+        return found - {ACCEPTED}
 
     # -- another writer ---------------------------------------------------------------------------
     def check_unused(self, say: Callable[[str], None]) -> Record | None:

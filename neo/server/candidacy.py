@@ -75,17 +75,20 @@ class Candidacy:
                 self._channel.send(is_suspect=False)
 
     def _admit_early(self) -> None:
-        """A whole look takes many requests, and the usual restart need not wait for it."""
+        """A whole look takes many requests.  The usual restart need not wait for it, but a cluster
+        that seems to be behind the backup waits however long that takes."""
         record = self.lookout.record
-        if self._volume.awaits_restore or record is None:
+        if self._volume.awaits_restore:
             return
         last_saved = None
         with suppress(*FAILURES):       # the look reports that
             last_saved = self._site.backups.last_tid()
         description = self._wait_for_cluster()
         has_reached_it = last_saved is not None and last_saved <= description.last_tid
+        if last_saved is not None and not has_reached_it:
+            self._channel.send(is_suspect=True)
         # Asking the primary takes longer than reading the volume.
-        is_known = is_own(self._writer.claims.of(record.site), record)
+        is_known = record is not None and is_own(self._writer.claims.of(record.site), record)
         if has_reached_it and (is_known or self._writer.is_own(record)):
             self._channel.send(is_up_to_date=True)
 

@@ -33,6 +33,7 @@ class Lookout:
         self._volume = volume
         self._cluster = cluster
         self._cluster_id = b''
+        self._earlier_clusters: set[bytes] | None = None
         self._address = site.place
         if site.backups.is_bucket:      # the same URL at another provider is another place
             self._address += ' ' + endpoint_in(os.environ)
@@ -74,6 +75,7 @@ class Lookout:
         self._read_record()
         began = time.monotonic()
         data = self._data_or_unknown(description)
+        is_replaced = self._is_replaced(data)
         self._read_record_and_claims()
         record = self.record
         writer = self._site.writer
@@ -86,7 +88,7 @@ class Lookout:
         return Facts(record, claims.of(record.site) if record else claims.latest(), data,
                      claims.turn, max(0.0, began - self.since), has_changed,
                      may_be_other_disk=record is not None and writer.may_be_other_disk(record),
-                     saved_in=self._saved_in(data),
+                     saved_in=self._saved_in(data), is_replaced=is_replaced,
                      is_new=self._volume.awaits_restore and not has_site,
                      is_serving=claims.is_serving or self._has_served_unchecked(description))
 
@@ -115,6 +117,14 @@ class Lookout:
             if self.files:
                 return self._compare(directory, description)
         return Data.NOT_BEGUN if self._site.latest_cluster() else Data.NO_SITE
+
+    def _is_replaced(self, data: Data) -> bool:
+        """This reads every generation, so only the first look that needs it does."""
+        if data not in (Data.OF_OTHER_CLUSTER, Data.NOT_BEGUN) or self._volume.awaits_restore:
+            return False
+        if self._earlier_clusters is None:
+            self._earlier_clusters = self._site.clusters()
+        return self._cluster_id in self._earlier_clusters
 
     def _compare(self, directory: Directory, description: DescribeCluster.Answer) -> Data:
         if is_restoring(description):

@@ -18,6 +18,7 @@ BEAT = 10.0                     # seconds between two tokens
 NEXT_BEAT = 1.5 * BEAT          # … after which a living writer has certainly changed the record
 SILENCE = 60.0                  # … after which another cluster may take over: a restart takes less
 HALF = 16                       # characters of a token
+NO_RECORD = 'no record'         # the `site` of a verdict about a backup that has no writer's record
 
 
 class Record(NamedTuple):
@@ -64,6 +65,7 @@ class Facts:
     may_be_other_disk: bool = False     # it is a directory, and another member has written last
     # The tenure in which this very place was last known to have a backup of this cluster.
     saved_in: str | None = None
+    is_replaced: bool = False   # the backup there is that of a successor of this cluster
     is_new: bool = False        # the volume awaits a restore
     is_serving: bool = False    # the cluster admits applications, or has done so unchecked
 
@@ -136,11 +138,13 @@ def _without_record(facts: Facts) -> Decision:
         return Decision(Verdict.UNDECIDED)
     if facts.data is Data.NO_SITE:
         return _after(0, facts, Verdict.TAKE_OVER, Verdict.UNDECIDED)
-    if claim is None or facts.is_new:
+    if facts.is_new:
         return Decision(Verdict.FOREIGN)
-    if facts.data is Data.LACKING and was_writer(claim):
+    if _is_behind(facts):
+        if claim is None or not was_writer(claim):
+            return _as_outdated_stranger(facts, NO_RECORD)
         return _as_outdated(facts, claim, claim.rival or ALIVE)
-    if is_intact(claim) and facts.data in (Data.ALL, Data.UNSETTLED):
+    if claim is not None and is_intact(claim) and facts.data in (Data.ALL, Data.UNSETTLED):
         # A living writer puts its record back.
         return _after(NEXT_BEAT, facts, Verdict.TAKE_OVER, Verdict.WAIT)
     return Decision(Verdict.FOREIGN)
@@ -148,10 +152,23 @@ def _without_record(facts: Facts) -> Decision:
 
 def _as_stranger(facts: Facts, record: Record) -> Decision:
     """A place without a site is free, unless its writer has yet to finish a first file."""
+    if _is_behind(facts) and not facts.is_new:
+        return _as_outdated_stranger(facts, record.site)
     if facts.data is not Data.NO_SITE or facts.has_changed:
         return Decision(Verdict.FOREIGN)
     seconds = 0 if record.has_stopped else SILENCE
     return _after(seconds, facts, Verdict.TAKE_OVER, Verdict.UNDECIDED)
+
+
+def _is_behind(facts: Facts) -> bool:
+    return facts.data is Data.LACKING or facts.is_replaced
+
+
+def _as_outdated_stranger(facts: Facts, site: str) -> Decision:
+    """The cluster has never written this backup, but its site has: this is a snapshot from before
+    the backup was begun there.  The new claim outranks what a failed takeover may have left."""
+    beat = facts.claim.beat + 1 if facts.claim else 0
+    return _as_outdated(facts, WriterClaim(site, beat, OUTDATED, '', ''), ALIVE)
 
 
 def _as_last_writer(facts: Facts, claim: WriterClaim, record: Record) -> Decision:

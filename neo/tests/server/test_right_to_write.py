@@ -33,6 +33,9 @@ STRANGER = replace(PRODUCTION, claim=None)
 NO_RECORD = replace(PRODUCTION, record=None)
 STOPPED = RECORD._replace(has_stopped=True)
 FIRST_SIGHT = verdict(OUTDATED, RECORD.token)
+FAILED_TAKEOVER = WriterClaim('site', 0, SERVED, FRESH, '')
+LEFT_BEHIND = WriterClaim('site', 0, OUTDATED, '', ALIVE)
+KEPT_SERVING = LEFT_BEHIND._replace(token=SERVED)
 
 CASES = [
     # The same cluster.
@@ -80,9 +83,24 @@ CASES = [
     (SNAPSHOT, {'claim': verdict(OUTDATED, ALIVE)}, Verdict.OUTDATED),
     (SNAPSHOT, {'claim': verdict(SERVED, ALIVE)}, Verdict.FOREIGN),
     (SNAPSHOT, {'claim': verdict(SERVED, RECORD.token)}, Verdict.TAKE_OVER),
+    # A snapshot from before the backup was begun in this place.
+    (STRANGER, {'data': Data.LACKING}, Verdict.OUTDATED, 0, LEFT_BEHIND),
+    (STRANGER, {'data': Data.OF_OTHER_CLUSTER, 'is_replaced': True}, Verdict.OUTDATED, 0,
+     LEFT_BEHIND),
+    (STRANGER, {'data': Data.LACKING, 'turn': Turn.OTHER}, Verdict.OUTDATED),
+    (STRANGER, {'data': Data.LACKING, 'claim': LEFT_BEHIND}, Verdict.OUTDATED),
+    (STRANGER, {'data': Data.LACKING, 'claim': FAILED_TAKEOVER}, Verdict.OUTDATED, 0,
+     LEFT_BEHIND._replace(beat=1)),
+    (STRANGER, {'data': Data.LACKING, 'is_new': True}, Verdict.FOREIGN),
+    (STRANGER, {'data': Data.LACKING, 'is_serving': True}, Verdict.FOREIGN, 0, KEPT_SERVING),
+    (STRANGER, {'data': Data.LACKING, 'claim': KEPT_SERVING}, Verdict.FOREIGN),
+    (NO_RECORD, {'data': Data.LACKING, 'claim': None}, Verdict.OUTDATED, 0,
+     LEFT_BEHIND._replace(site='no record')),
     # Another site.
     (STRANGER, {}, Verdict.FOREIGN),
-    (STRANGER, {'claim': WriterClaim('site', 0, SERVED, FRESH, '')}, Verdict.FOREIGN),
+    (STRANGER, {'data': Data.OF_OTHER_CLUSTER}, Verdict.FOREIGN),
+    (STRANGER, {'data': Data.UNSETTLED}, Verdict.FOREIGN),      # it has removed them itself
+    (STRANGER, {'claim': FAILED_TAKEOVER}, Verdict.FOREIGN),
     (STRANGER, {'data': Data.NO_SITE}, Verdict.TAKE_OVER),
     (STRANGER, {'data': Data.NO_SITE, 'watched': 0}, Verdict.UNDECIDED, SILENCE),
     (STRANGER, {'data': Data.NO_SITE, 'watched': 0, 'record': STOPPED}, Verdict.TAKE_OVER),
@@ -99,8 +117,8 @@ CASES = [
     (NO_RECORD, {'claim': verdict(OUTDATED, ALIVE)}, Verdict.FOREIGN),
     (NO_RECORD, {'data': Data.LACKING}, Verdict.OUTDATED, 0, verdict(OUTDATED, ALIVE, 6)),
     (NO_RECORD, {'data': Data.LACKING, 'claim': FIRST_SIGHT}, Verdict.OUTDATED),
-    (NO_RECORD, {'data': Data.LACKING, 'claim': WriterClaim('site', 0, SERVED, FRESH, '')},
-     Verdict.FOREIGN),
+    (NO_RECORD, {'data': Data.LACKING, 'claim': FAILED_TAKEOVER}, Verdict.OUTDATED, 0,
+     LEFT_BEHIND._replace(site='no record', beat=1)),
     # The place was emptied.
     (NO_RECORD, {'data': Data.NO_SITE, 'saved_in': ''}, Verdict.EMPTIED),
     (NO_RECORD, {'data': Data.NOT_BEGUN, 'saved_in': TENURE}, Verdict.FOREIGN),

@@ -65,6 +65,55 @@ def test_a_snapshot_continues_the_backup_only_if_it_has_every_transaction(new_se
 
 
 @pytest.mark.release
+@pytest.mark.parametrize('since', ['a commit', 'a lost record', 'a restore', 'a restore from afar'])
+def test_a_snapshot_from_before_the_backup_has_moved_is_refused(new_server, backup, since):
+    production = stopped_site(new_server, backup)
+    snapshot = copy_of(production, new_server, 'snapshot')
+    second = backup.with_name('second')
+    second.mkdir()
+    production.variables['BACKUP'] = snapshot.variables['BACKUP'] = second
+    if since == 'a restore from afar':
+        make_silent(backup)
+        production = new_server('restored', BACKUP=second).start()
+        production.ctl('restore', '--from', backup, '-y')
+    else:
+        production.start()
+    production.edit('later')
+    production.wait_backup()
+    production.stop()
+    make_silent(second)
+    if since == 'a lost record':
+        shutil.rmtree(second / 'writer')
+    elif since == 'a restore':
+        restored = new_server('restored', BACKUP=second).start()
+        restored.ctl('restore', '-y')
+        restored.wait_backup()
+        restored.stop()
+        make_silent(second)
+
+    status = snapshot.start().wait_status('outdated, or a copy')
+    assert snapshot.refuses_applications()
+    snapshot.ctl(*advised(status, 'latest data here, run `neoctl restore --in-place`'), '-y')
+    assert snapshot.names() == 'later page'
+    snapshot.wait_status('OK')
+
+
+@pytest.mark.release
+def test_a_cluster_that_has_removed_the_commits_of_another_place_itself_is_admitted(new_server,
+                                                                                    backup):
+    server = new_server('volume').start()
+    before = server.edit('page')
+    server.edit('removed')
+    server.run('neobackup', backup)
+    server.ctl('truncate', '-y', before)
+    assert server.names() == 'page'
+    server.stop()
+    server.variables['BACKUP'] = backup
+    server.start().wait_status('is NOT backed up')
+    assert server.names() == 'page'
+
+
+@pytest.mark.release
 def test_a_snapshot_waits_for_a_minute_of_silence(new_server, backup):
     production = stopped_site(new_server, backup)
     snapshot = copy_of(production, new_server, 'snapshot')

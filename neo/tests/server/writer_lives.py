@@ -217,7 +217,7 @@ class Life:
             cluster.foreign_seen.add(place.version)
             cluster.has_served_without_backup |= cluster.is_serving
         if self.data_of(cluster) is Data.LACKING and not cluster.is_serving:
-            if not cluster.has_served_without_backup and self.has_had_right(cluster):
+            if not (cluster.has_served_without_backup or cluster.is_new):
                 self.check(is_refused, 'it lacks commits, and is admitted', cluster)
                 self.met.add('lacks commits')
         if self.data_of(cluster) is Data.LACKING and turn is Turn.OWN and cluster.is_serving:
