@@ -4,7 +4,7 @@ from enum import IntEnum
 from . import limits, older_texts
 from .type_system import (HEADER, UTF8, Default, Enum, FromText, Integer, List, New, Optional,
                           Sized, Struct, Type)
-from .versions import FINALIZED, NEO_2_6, NEO_2_8, OLDEST
+from .versions import FINALIZED, NEO_2_6, NEO_2_8, NEO_3_0, OLDEST
 
 MAX_ID = (1 << 63) - 1          # oids, tids and ttids are below 2^63
 ZERO = 0                        # the root object; and "before any transaction" as a tid
@@ -467,10 +467,19 @@ cluster `cluster_id`, which keeps so many `copies`, and `is_sole` if that has no
 members.  `directory` identifies the backup in its directory, if it has one.  It `is_busy` with a
 command, and `is_held` while it keeps its master and storage stopped.  `set_aside` is the directory
 of their files between two orders, and `obstacle` says why those cannot move.  Its disk has `size`
-bytes.""", cluster=Name, masters=List(Address, limits.MAX_MASTERS), cluster_id=Optional(Uuid),
+bytes.  Its master has saved the `timeline`, which forced starts have made out of the
+`left_timelines`.  Restores have replaced the `predecessors` with its cluster.  It keeps
+applications out while it `is_looking` at its backup, or if by that the cluster `is_outdated`.""",
+                     cluster=Name, masters=List(Address, limits.MAX_MASTERS),
+                     cluster_id=Optional(Uuid),
                      copies=Count, is_sole=Bool, awaits_restore=Bool, is_growing=Bool,
                      place=PlaceStateType, directory=Label, is_busy=Bool, is_held=Bool,
-                     set_aside=Text, obstacle=Text, size=Count, free=Count)
+                     set_aside=Text, obstacle=Text, size=Count, free=Count,
+                     timeline=New(Optional(Uuid), None, since=NEO_3_0),
+                     left_timelines=New(List(Uuid, limits.MAX_CUTS), (), since=NEO_3_0),
+                     predecessors=New(List(Uuid, limits.MAX_PREDECESSORS), (), since=NEO_3_0),
+                     is_looking=New(Bool, False, since=NEO_3_0),
+                     is_outdated=New(Bool, False, since=NEO_3_0))
 Staging = Struct('Staging', """The mark of a staging copy: its `source`, and the `time` at which its
 last refresh began.""", source=Label, time=Time, is_unfinished=Bool)
 RestoredFrom = Struct('RestoredFrom', """The source of a restore: a `point` in time of a `branch` in

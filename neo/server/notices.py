@@ -14,6 +14,8 @@ from ..runtime.driver import IN
 
 TIMER = 'neoserver'
 STARTING = 'neoserver is starting'
+IDS = 'cluster_id', 'timeline'          # fields of a ServerState
+LISTS_OF_IDS = 'left_timelines', 'predecessors'
 
 
 def _follow(node: Any, loop: Loop, channel: Channel, apply: Callable[[Message], None]) -> None:
@@ -53,11 +55,19 @@ def attach_to_admin(admin: Admin, loop: Loop, channel: Channel, cluster_id: byte
 
 def encoded(state: ServerState) -> Message:
     """Return it with only such values as a channel can carry."""
-    cluster_id = None if state.cluster_id is None else state.cluster_id.hex()
-    return {**state._asdict(), 'cluster_id': cluster_id}
+    fields = state._asdict()
+    for name in IDS:
+        fields[name] = fields[name] and fields[name].hex()
+    for name in LISTS_OF_IDS:
+        fields[name] = [id.hex() for id in fields[name]]
+    return fields
 
 
 def _decoded(fields: Message) -> ServerState:
-    cluster_id = fields['cluster_id'] and bytes.fromhex(fields['cluster_id'])
-    masters = tuple(Address(*address) for address in fields['masters'])
-    return ServerState(**fields)._replace(masters=masters, cluster_id=cluster_id)
+    fields = dict(fields)
+    for name in IDS:
+        fields[name] = fields[name] and bytes.fromhex(fields[name])
+    for name in LISTS_OF_IDS:
+        fields[name] = tuple(map(bytes.fromhex, fields[name]))
+    fields['masters'] = tuple(Address(*address) for address in fields['masters'])
+    return ServerState(**fields)

@@ -11,6 +11,7 @@ from datetime import datetime
 from pathlib import Path
 from typing import NamedTuple, cast
 
+from ..cluster.table.timelines import history_of, left_by_force
 from ..configuration.conf_syntax import UsageError
 from ..disk import exists, fsync_path, make_directories, open_as_owner, replace_file
 from ..local.control import CONF, is_container
@@ -93,6 +94,8 @@ class SavedCluster(NamedTuple):
     id: bytes | None = None
     copies: int = 0
     is_sole: bool = False
+    timeline: bytes | None = None
+    left_timelines: tuple[bytes, ...] = ()      # by forced starts
 
 
 class Volume:
@@ -210,7 +213,9 @@ class Volume:
                 state = State(cast(Store, saved), values.get('cluster'), b'')
                 if table := state.in_force:
                     return SavedCluster(state.cluster_id, table.replicas + 1,
-                                        is_sole=len(table.masters) == 1)
+                                        is_sole=len(table.masters) == 1,
+                                        timeline=history_of(table.cuts, state.history),
+                                        left_timelines=left_by_force(table.cuts))
         return SavedCluster()
 
     def version_of_state(self) -> tuple[int, int] | None:

@@ -75,6 +75,12 @@ def forced(cuts):
     return {cut.history for cut in cuts if cut.kept}
 
 
+def left_by_force(cuts):
+    """Return the timelines from before the last forced start."""
+    count = max([number for number, cut in enumerate(cuts, 1) if cut.kept], default=0)
+    return tuple(cut.former for cut in cuts[:count])
+
+
 def kept_below(cuts, tid):
     """The lowest tid to which a copy has to be complete that should have this one: the tid itself,
     if no forced start has removed that."""
