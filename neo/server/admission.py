@@ -4,7 +4,7 @@ from math import inf
 
 from ..local.control import Message, is_container
 from ..protocol.types import PlaceState
-from .membership import NOT_READ
+from .membership import NOT_READ, Standing
 from .right_to_write import Verdict
 from .settings import Settings
 from .volume import Volume
@@ -79,9 +79,10 @@ class Admission:
         self._is_accepted = False       # by a person
         self._has_peers = bool(settings.peers)
         self._is_free = self._is_own = False            # the place, as the job has reported it
-        self._refusal_of_group = self._contest = self.directory = ''
-        # A server that runs alone may be the earlier volume of a site that was restored on three.
-        self._asks_until = now + FIRST_LOOK if self._has_peers and volume.is_growing else -inf
+        self._refusal_of_group = self._contest = self._objection = self.directory = ''
+        # This volume may be from the past of the site, and only the other members may know that.
+        self._asks_absent_until = now + FIRST_LOOK
+        self._asks_until = self._asks_absent_until if self._has_peers else -inf
         if self._has_peers and not (volume.has_database and volume.cluster().id):
             volume.await_restore()      # even without a backup: another member may have one
         elif self._backup is None:
@@ -95,7 +96,7 @@ class Admission:
 
     def tick(self, now: float) -> None:
         self._now = now
-        if self.may_back_up and not (self._has_admitted or self._is_contested):
+        if self.may_back_up and not (self._has_admitted or self._awaits_group):
             self._has_admitted = True
             if self._backup and self._verdict in (None, Verdict.EMPTIED):
                 self._volume.note_unchecked()
@@ -110,13 +111,13 @@ class Admission:
             self._record_since = message['record_since']
         if 'verdict' in message:
             self._verdict = Verdict[message['verdict']]
-        if message.get('is_up_to_date') and self._is_looking:
+        if message.get('is_up_to_date') and self.is_looking:
             self._verdict = Verdict.WAIT
             self._is_own = True
-        if message.get('awaits_cluster') and self._is_looking:
+        if message.get('awaits_cluster') and self.is_looking:
             # The cluster's start is not the store's fault, and applications wait for it anyway.
             self._looks_until = self._now + FIRST_LOOK
-        if 'is_suspect' in message and self._is_looking:
+        if 'is_suspect' in message and self.is_looking:
             self._looks_until = inf if message['is_suspect'] else self._now + FIRST_LOOK
         if message.keys() & {'verdict', 'is_free', 'has_site'}:
             self._is_free = bool(message.get('is_free'))
@@ -129,12 +130,22 @@ class Admission:
         if self._verdict or self._problem:
             self._looks_until = -inf
 
-    def follow_group(self, refusal: str, contest: str = '') -> None:
-        """Take note that the other members were asked.  A `contest` lasts until the backup has
-        been read, because the other site may only be restarting when it goes."""
-        self._refusal_of_group = refusal
-        self._asks_until = -inf
-        self._contest = contest or self._contest
+    def follow_group(self, standing: Standing) -> None:
+        """Take note that the other members were asked.  A contest lasts until the backup has been
+        read, and an objection until all have answered: their servers may only be restarting."""
+        self._refusal_of_group = standing.refusal
+        self._contest = standing.contest or self._contest
+        if standing.objection or not standing.lacks_answer:
+            self._objection = standing.objection
+        if self._has_admitted:          # nothing from outside stops a running site
+            self._objection = ''
+            self._asks_until = -inf
+        elif standing.is_starting:
+            self._asks_until = self._now + FIRST_LOOK
+        elif standing.lacks_answer:
+            self._asks_until = self._asks_absent_until
+        else:
+            self._asks_until = -inf
 
     def stand_still(self, now: float) -> None:
         """The nodes and the job are stopped.  Once they run, all begins as after a start."""
@@ -154,7 +165,8 @@ class Admission:
         self._volume.end_wait()
         self.awaits_restore = False
         self._has_admitted = self._is_accepted = True
-        self._looks_until = -inf
+        self._looks_until = self._asks_until = -inf
+        self._objection = ''
         self._forget_the_look()
 
     def join(self) -> bool:
@@ -198,7 +210,7 @@ class Admission:
         return {'record': self._record, 'seconds': self._now - self._record_since}
 
     @property
-    def _is_looking(self) -> bool:
+    def is_looking(self) -> bool:
         return self._now < self._looks_until
 
     @property
@@ -210,12 +222,16 @@ class Admission:
         return bool(self._contest) and self.place in NOT_READ and not self._is_accepted
 
     @property
-    def _is_held(self) -> bool:
+    def _awaits_group(self) -> bool:
+        return self._is_asking or self._is_contested or bool(self._objection)
+
+    @property
+    def is_outdated(self) -> bool:
         return self._verdict in (Verdict.WATCH, Verdict.OUTDATED) and not self._has_admitted
 
     @property
     def may_back_up(self) -> bool:
-        return not (self.awaits_restore or self._is_held or self._is_looking)
+        return not (self.awaits_restore or self.is_outdated or self.is_looking)
 
     @property
     def is_writer(self) -> bool:
@@ -228,23 +244,27 @@ class Admission:
 
     @property
     def needs_decision(self) -> bool:
-        if self._is_contested:
+        if self._is_contested or self._objection:
             return True
         return self.awaits_restore or self._verdict in (*WITHOUT_RIGHT, Verdict.EMPTIED)
 
     @property
     def is_undecided(self) -> bool:
-        """Whether it refuses applications only until the job has reported."""
+        """Whether it refuses applications only until the jobs have reported."""
         has_report = self._verdict or self._problem or self._backup is None
         if self._has_peers:
             has_report = self._refusal_of_group
-        return self._is_looking or self._is_asking or self.awaits_restore and not has_report
+        if self.is_outdated or self._objection:
+            return False
+        return self.is_looking or self._is_asking or self.awaits_restore and not has_report
 
     def refusal(self) -> str:
         """Return why applications cannot connect, or ''."""
         if self.awaits_restore and (why := self._volume.why_emptied(bool(self._backup))):
             return REFUSED + why + ON_ALL_SERVERS * self._has_peers
-        if self._is_asking:
+        if self._objection and not self.is_outdated:
+            return REFUSED + self._objection
+        if self._is_asking and not self.is_outdated:
             return ASKING
         if self._is_contested:
             return REFUSED + self._contest
@@ -252,7 +272,7 @@ class Admission:
             return self._refusal_as_member()
         if self._backup is None:
             return REFUSED + 'this server has to be restarted' if self.awaits_restore else ''
-        if self._is_held:
+        if self.is_outdated:
             return self._text(WATCHING if self._verdict is Verdict.WATCH else SUPERSEDED)
         if self.awaits_restore and self._verdict:
             return self._text(AWAITED)

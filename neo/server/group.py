@@ -10,6 +10,7 @@ from ..protocol.limits import MiB
 from ..protocol.types import Address, ServerState
 from .admission import Admission
 from .membership import ALONE, Standing
+from .predecessors import Predecessors
 from .settings import Settings
 from .volume import SavedCluster, Volume
 
@@ -34,6 +35,7 @@ class Group:
         self._volume = volume
         self._admission = admission
         self._saved = SavedCluster()
+        self._predecessors = Predecessors(volume.path)
         self._version: tuple[int, int] | None = None
         self.standing = Standing()
         self.growth = ''
@@ -75,7 +77,10 @@ class Group:
             return
         self.standing = Standing(*message['standing'])
         self.growth = message['growth']
-        self._admission.follow_group(self.standing.refusal, self.standing.contest)
+        self._admission.follow_group(self.standing)
+        if cluster_id := self._cluster().id:
+            with suppress(OSError):     # the next report has them again
+                self._predecessors.add(cluster_id, map(bytes.fromhex, self.standing.predecessors))
         if message['has_grown'] and self._volume.is_growing:
             self._volume.write_conf(self._settings.conf())
             self._volume.end_growth()
@@ -84,7 +89,7 @@ class Group:
         """The files of the nodes were set aside, which also ends a growth."""
         self.standing = Standing()
         self.growth = ''
-        self._admission.follow_group('')
+        self._admission.follow_group(self.standing)
         with suppress(OSError):         # one master is enough for the commands
             self._volume.write_conf(self._settings.conf())
 
@@ -100,7 +105,10 @@ class Group:
             awaits_restore=admission.awaits_restore, is_growing=self._volume.is_growing,
             place=admission.place, directory=admission.directory, is_busy=is_busy,
             is_held=self.is_held, set_aside=self.set_aside, obstacle=self._obstacle(),
-            size=disk.f_blocks * disk.f_frsize, free=free - free % FREE_STEP)
+            size=disk.f_blocks * disk.f_frsize, free=free - free % FREE_STEP,
+            timeline=cluster.timeline, left_timelines=cluster.left_timelines,
+            predecessors=self._predecessors.of(cluster.id),
+            is_looking=admission.is_looking, is_outdated=admission.is_outdated)
 
     def check_movable(self) -> bool:
         """Return whether the files can be set aside.  If not, the state says why."""

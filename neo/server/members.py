@@ -84,6 +84,7 @@ def _running(description: DescribeCluster.Answer) -> Running | None:
         admits=description.refusal is None,
         primary=''.join(primaries),
         copies=description.table.replicas + 1,
+        is_sole=len(description.table.masters) == 1,
         has_pending=any(node.kind == NodeKind.STORAGE and node.state == NodeState.PENDING
                         for node in description.nodes),
         hosts=frozenset(node.address.host for node in description.nodes

@@ -16,10 +16,13 @@ UNKNOWN_MEMBER = ('this cluster is new, and a backup may have the site, but %s. 
                   ' without that server, run `neoctl resume --accept-data` on %s')
 LOST = ('the volumes of %s are empty, so the cluster cannot start. If the earlier volumes are lost,'
         ' run `neoctl restore --in-place`')
-LEFT_OVER = ('this volume belongs to another cluster than the site on the other servers, so its'
-             ' master and storage stay stopped. To join that site, set the files of this volume'
-             ' aside: run `%s`, and restart the server. If this volume has the real site, stop the'
-             ' other servers instead, and restart this one')
+LEFT_OVER = ('%s, so its master and storage stay stopped. To join that site, set the files of this'
+             ' volume aside: run `%s`, and restart the server. If this volume has the real site,'
+             ' stop the other servers instead, and restart this one')
+OF_OTHER_CLUSTER = 'this volume belongs to another cluster than the site on the other servers'
+OF_THE_PAST = 'this volume is from the past of the site on the other servers'
+OUTDATED = ('the backup of the server %s shows that this cluster may be outdated, or a copy. The'
+            ' log of that server says what to do')
 CONTESTED = ('another site is running on %s, and only the backup can tell which one is outdated. If'
              ' this server cannot read its backup, see its log')
 STRANGER = 'the volume of the server %s belongs to another cluster: see the log there'
@@ -57,6 +60,7 @@ class Running:
     admits: bool = False                # applications
     primary: str = ''                   # its host
     copies: int = 1
+    is_sole: bool = False               # only one master votes
     has_pending: bool = False           # storages that wait to be added
     hosts: frozenset[str] = frozenset()         # of the running storages that have copies
 
@@ -92,6 +96,10 @@ class View:
         return [member for member in self.members if member.state.cluster_id is None]
 
     @property
+    def of_same_cluster(self) -> list[Member]:
+        return [peer for peer in self.peers if peer.state.cluster_id == self.own.state.cluster_id]
+
+    @property
     def of_other_clusters(self) -> list[Member]:
         return [peer for peer in self.peers
                 if peer.state.cluster_id not in (None, self.own.state.cluster_id)]
@@ -121,6 +129,11 @@ class Standing(NamedTuple):
     is_replaceable: bool = False        # the others run the site without it
     why_down: str = ''
     problems: tuple[str, ...] = ()
+    # While its cluster admits no applications, what the backups of the others may say about it:
+    objection: str = ''                 # one of them has commits that it lacks
+    is_starting: bool = False           # they will be looked at soon, or are being looked at
+    lacks_answer: bool = False          # a server that may have one is silent, or has not joined
+    predecessors: tuple[str, ...] = ()  # of its cluster, as the others know them; in hexadecimal
 
 
 def standing(view: View, set_aside_command: str) -> Standing:
@@ -133,15 +146,15 @@ def standing(view: View, set_aside_command: str) -> Standing:
         return Standing(why_down=_why_down(view), problems=_as_newcomer(view))
     if _gives_way(view):
         return Standing(gives_way=True)
-    if _is_left_over(view):
-        text = LEFT_OVER % set_aside_command
+    if why := _why_left_over(view):
+        text = LEFT_OVER % (why, set_aside_command)
         return Standing(is_left_over=True, why_down=text, problems=(text,))
     if not view.own.state.awaits_restore:
         is_replaceable = view.own_cluster is not None and not view.own.state.is_sole
-        return Standing(contest=_why_contested(view), is_replaceable=is_replaceable,
-                        why_down=_why_down(view), problems=_problems(view))
+        return _as_member(view)._replace(contest=_why_contested(view), why_down=_why_down(view),
+                                         is_replaceable=is_replaceable, problems=_problems(view))
     if _has_site(view):
-        return Standing(has_site=True)
+        return _as_member(view)._replace(has_site=True)
     return Standing(refusal=_refusal(view), why_down=_why_down(view))
 
 
@@ -193,10 +206,38 @@ def _those(members: Iterable[Member], test: Callable[[ServerState], object]) -> 
     return [member for member in members if test(member.state)]
 
 
+# -- a start --------------------------------------------------------------------------------------
+def _as_member(view: View) -> Standing:
+    """Any member may become the primary, but perhaps only one of them can read the backup."""
+    known = {id.hex() for peer in view.of_same_cluster for id in peer.state.predecessors}
+    found = Standing(predecessors=tuple(sorted(known)))
+    cluster = view.own_cluster
+    if cluster is None:
+        return found._replace(is_starting=True, lacks_answer=True)
+    if cluster.admits:
+        return found
+    # A server that runs alone is no witness: its backup says nothing about this cluster.
+    witnesses = [peer for peer in view.of_same_cluster
+                 if peer.is_running and not (peer.state.is_sole or peer.state.awaits_restore)]
+    if outdated := _those(witnesses, lambda state: state.is_outdated):
+        return found._replace(objection=OUTDATED % outdated[0].host)
+    return found._replace(is_starting=bool(_those(witnesses, lambda state: state.is_looking)),
+                          lacks_answer=_lacks_answer(view, witnesses))
+
+
+def _lacks_answer(view: View, witnesses: list[Member]) -> bool:
+    if view.is_growing:                 # its backup may be as old as its volume
+        return bool(view.absent)
+    if _those([view.own, *witnesses], lambda state: state.place == PlaceState.OWN):
+        return False
+    with_backup = _those(view.peers, lambda state: state.place != PlaceState.NONE)
+    return bool(view.absent) or any(peer not in witnesses for peer in with_backup)
+
+
 # -- a new volume ---------------------------------------------------------------------------------
 def _has_site(view: View) -> bool:
     own = view.own.state
-    same = _those(view.peers, lambda state: state.cluster_id == own.cluster_id)
+    same = view.of_same_cluster
     cluster = view.own_cluster
     if cluster is None:
         return False
@@ -240,18 +281,73 @@ def _gives_way(view: View) -> bool:
     return view.own.state.awaits_restore and is_unused and bool(view.other_sites)
 
 
-def _is_left_over(view: View) -> bool:
+def _why_left_over(view: View) -> str:
+    if _is_from_before_growth(view) or _is_from_before_forced_start(view):
+        return OF_THE_PAST
+    if _is_of_other_cluster(view):
+        return OF_OTHER_CLUSTER
+    # It must not serve while the member that has shown this restarts.
+    if view.own.state.is_held and view.absent:
+        same = view.of_same_cluster
+        if not same:
+            return OF_THE_PAST if view.is_growing and not view.strangers else OF_OTHER_CLUSTER
+        if all(peer.state.is_held for peer in same):
+            return OF_THE_PAST
+    return ''
+
+
+def _is_from_before_growth(view: View) -> bool:
+    """Its master believes that it is the only one, but another master has a vote in its cluster."""
     own = view.own.state
-    if _those(view.peers, lambda state: state.cluster_id == own.cluster_id):
+    if not (own.is_growing and own.is_sole):
         return False
-    if own.is_held:                     # it must not serve while one of the others restarts
-        return bool(view.strangers or view.absent)
-    if own.is_sole and own.place in (*NOT_READ, PlaceState.OWN):
+    # The state may be older than the answers of the others, who may just have been added.
+    cluster = view.own_cluster
+    if not (own.is_held or cluster and cluster.is_sole):
+        return False
+    return bool(_those(view.of_same_cluster,
+                       lambda state: not (state.is_sole or state.timeline in own.left_timelines)))
+
+
+def _is_from_before_forced_start(view: View) -> bool:
+    """Masters that have the same list settle this by themselves: the old ones follow."""
+    own = view.own.state
+    later = _those(view.of_same_cluster, lambda state: own.timeline in state.left_timelines)
+    if own.is_growing:
+        return bool(later)
+    return bool(_those(later, lambda state: state.is_sole and _runs_alone(state)))
+
+
+def _runs_alone(state: ServerState) -> bool:
+    return state.is_growing or len(state.masters) == 1
+
+
+def _is_of_other_cluster(view: View) -> bool:
+    own = view.own.state
+    if own.is_sole and not own.is_held and own.place in (*NOT_READ, PlaceState.OWN):
         return False                    # the backup may show that the others are the leftovers
+    if _was_replaced(view):
+        return True
+    if view.of_same_cluster:
+        return False
+    if own.is_held:
+        return bool(view.strangers)
     if _rivals(view):
         return True
     cannot_run = view.has_waited and not (own.is_sole or view.absent)
     return cannot_run and bool(view.other_sites)
+
+
+def _was_replaced(view: View) -> bool:
+    """Two volumes from before a restore have a majority, and the restored cluster has lost its
+    own.  A site that is already serving continues, and then the other volume is held."""
+    own = view.own.state
+    if view.own_cluster and view.own_cluster.admits:
+        return False
+    successors = _those(view.strangers, lambda state: own.cluster_id in state.predecessors)
+    # The site may have returned to these files since, and have been restored from that cluster.
+    return bool(_those(successors,
+                       lambda state: not (state.is_held or state.cluster_id in own.predecessors)))
 
 
 def _rivals(view: View) -> list[Member]:
@@ -272,6 +368,8 @@ def _why_contested(view: View) -> str:
 def _why_down(view: View) -> str:
     if view.cluster is not None or not view.has_waited or view.running_strangers:
         return ''
+    if held := _those(view.strangers, lambda state: state.is_held):
+        return STRANGER % held[0].host
     if has_lost_majority(view):
         return (FORCE if has_every_copy(view) else LOST) % hosts(view.empty)
     why = why_not_together(view)

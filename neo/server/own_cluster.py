@@ -61,6 +61,12 @@ class OwnCluster:
         with self.client(self.description()) as source:
             return source.read_state()
 
+    def restore_sources(self, description: DescribeCluster.Answer) -> set[bytes]:
+        """Return the ids of the clusters from whose backups it was restored."""
+        with self.client(description) as source:
+            idle = source.read_idle()
+        return {end.source for end in idle.restores} if idle else set()
+
     def reported_backups(self) -> list[str]:
         """Return the locations of the backups that have saved any of its transactions."""
         holders = connection_by_file(self.conf).ask(DescribeHolds()).holders

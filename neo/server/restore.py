@@ -45,6 +45,7 @@ from .memory import release_free_memory
 from .new_files import DAMAGED, Findings
 from .own_cluster import OwnCluster
 from .pause import Pause
+from .predecessors import Predecessors
 from .replacement import Planner, Replacement
 from .right_to_write import Record
 from .volume import Volume, how_to_return
@@ -146,9 +147,18 @@ class ServerRestore(RestoreDialog):
         if period := self._server.ask(control.DESCRIBE)['keep_history']:
             if changed := self._cluster.set_keep_history(period, is_restored=True):
                 self.show(changed)
+        self._note_predecessors()
         self._server.ask(control.ADMIT)
         if self._all_volumes and (refusal := self._all_volumes.wait_admitting(START)):
             raise UsageError('the site is restored, but ' + refusal)
+
+    def _note_predecessors(self) -> None:
+        """The other members copy them from this one, when they learn of the restore."""
+        with suppress(*FAILURES):       # a volume that is full must not keep the site down
+            if description := self._cluster.wait_running(0):
+                assert description.cluster_id is not None
+                replaced = self._backup.clusters() | self._cluster.restore_sources(description)
+                Predecessors(self._volume.path).add(description.cluster_id, sorted(replaced))
 
     def _check_key(self) -> None:
         """Do this before the wait for the previous writer, which takes up to a minute."""

@@ -145,6 +145,17 @@ def test_the_volume_notes_that_it_serves_without_its_backup(start, tmp_path, rep
     assert volume.unchecked_since() is None
 
 
+def test_the_watch_of_a_record_outlasts_the_job(start):
+    admission = start()
+    admission.report({'record': ['site', 7], 'record_since': 1})
+    admission.report({'record': ['site', 7], 'record_since': 5})
+    admission.report({})
+    admission.tick(9)
+    assert admission.watch == {'record': ['site', 7], 'seconds': 8}
+    admission.report({'record': ['site', 8], 'record_since': 7})
+    assert admission.watch == {'record': ['site', 8], 'seconds': 2}
+
+
 def test_a_problem_of_the_job_is_a_warning(start):
     admission = start()
     admission.report({})

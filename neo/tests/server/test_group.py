@@ -128,6 +128,19 @@ def test_the_state_follows_the_file_of_the_master(volume: Volume) -> None:
     assert group.state(is_busy=False).cluster_id is None
 
 
+def test_a_member_remembers_the_predecessors_only_of_its_own_cluster(volume: Volume) -> None:
+    earlier = b'old!' * 4
+    group = start(volume)
+    report(group, predecessors=[earlier.hex()])
+    save_cluster(volume)
+    assert not group.state(is_busy=False).predecessors
+    report(group, predecessors=[earlier.hex(), SITE.hex()])
+    report(group)
+    assert start(volume).state(is_busy=False).predecessors == (earlier,)
+    volume.set_aside()
+    assert not group.state(is_busy=False).predecessors
+
+
 def test_an_unfinished_creation_or_a_damaged_state_is_no_cluster(volume: Volume) -> None:
     save_cluster(volume, is_committed=False)
     assert volume.cluster() == SavedCluster()

@@ -6,6 +6,7 @@ import pytest
 from ...local.control import Message
 from ...protocol.types import PlaceState
 from ...server.admission import ASKING, FIRST_LOOK, ON_ALL_SERVERS, REFUSED, Admission
+from ...server.membership import Standing
 from ...server.volume import AWAITS_RESTORE, DATABASE, STATE, Volume
 from .volumes import OTHERS, THREE, run_alone, save_cluster, start_with
 
@@ -22,6 +23,7 @@ def start(volume: Volume, backup: Path | None, masters: str = THREE) -> Admissio
 def test_a_member_that_lacks_a_file_is_new_even_without_a_backup(volume: Volume, lost: str) -> None:
     save_cluster(volume)
     admission = start(volume, None)
+    admission.follow_group(Standing())
     assert not admission.refusal() and not admission.is_undecided
     (volume.path / lost).unlink()
     assert start(volume, None).refusal() == ASKING
@@ -54,14 +56,14 @@ def test_what_a_new_member_says_about_its_backup(volume: Volume, backup: Path, r
     admission = start(volume, backup)
     admission.report(report)
     admission.report({})
-    admission.follow_group(OF_GROUP)
+    admission.follow_group(Standing(refusal=OF_GROUP))
     assert admission.place is place
     assert refusal in admission.refusal() and not admission.is_undecided
 
 
 def test_a_member_without_a_backup_repeats_the_reason_of_the_others(volume: Volume) -> None:
     admission = start(volume, None)
-    admission.follow_group(OF_GROUP)
+    admission.follow_group(Standing(refusal=OF_GROUP))
     assert admission.place is PlaceState.NONE and admission.refusal() == REFUSED + OF_GROUP
 
 
@@ -77,6 +79,7 @@ def test_a_place_is_no_longer_free_once_another_site_has_taken_it(volume: Volume
 def test_a_new_volume_does_not_open_an_outdated_site(volume: Volume, backup: Path) -> None:
     admission = start(volume, backup)
     admission.report({'verdict': 'FOREIGN', 'problem': 'it is not the writer'})
+    admission.follow_group(Standing(has_site=True))
     assert admission.join() and not volume.awaits_restore
     admission.report({})
     admission.tick(FIRST_LOOK - 1)
@@ -91,8 +94,68 @@ def test_no_second_look_is_needed_if_no_backup_can_be_newer(volume: Volume, back
                                                             field: str | None) -> None:
     admission = start(volume, backup if field else None)
     admission.report({field: True} if field else {})
+    admission.follow_group(Standing(has_site=True))
     assert not admission.join()
     assert not admission.refusal() and not volume.awaits_restore
+
+
+# -- a start --------------------------------------------------------------------------------------
+def test_a_member_waits_while_the_others_look_at_their_backups(volume: Volume) -> None:
+    save_cluster(volume)
+    admission = start(volume, None)
+    for now in range(3 * int(FIRST_LOOK)):
+        admission.tick(now)
+        assert admission.refusal() == ASKING
+        admission.follow_group(Standing(is_starting=True))
+    admission.tick(4 * FIRST_LOOK)      # its members job has fallen silent
+    assert not admission.refusal()
+
+
+def test_a_member_waits_for_a_silent_server_only_in_its_first_seconds(volume: Volume) -> None:
+    save_cluster(volume)
+    admission = start(volume, None)
+    admission.tick(FIRST_LOOK - 1)
+    admission.follow_group(Standing(is_starting=True))
+    admission.follow_group(Standing(lacks_answer=True))
+    assert admission.refusal() == ASKING
+    admission.tick(FIRST_LOOK)
+    assert not admission.refusal()
+
+
+@pytest.mark.parametrize('is_accepted_here', [True, False])
+def test_an_objection_outlasts_a_restart_of_its_server(volume: Volume,
+                                                       is_accepted_here: bool) -> None:
+    save_cluster(volume)
+    admission = start(volume, None)
+    admission.follow_group(Standing(objection=OF_GROUP, lacks_answer=True))
+    admission.follow_group(Standing(is_starting=True, lacks_answer=True))
+    assert not admission.is_undecided
+    admission.tick(2 * FIRST_LOOK)
+    assert admission.refusal() == REFUSED + OF_GROUP and admission.needs_decision
+    assert not admission.is_outdated    # or the members would keep each other closed
+    if is_accepted_here:
+        admission.admit()
+    else:
+        admission.follow_group(Standing())
+    assert not admission.refusal()
+
+
+def test_a_member_that_has_admitted_applications_never_asks_again(volume: Volume) -> None:
+    save_cluster(volume)
+    admission = start(volume, None)
+    admission.follow_group(Standing())
+    admission.tick(1)
+    admission.follow_group(Standing(objection=OF_GROUP, is_starting=True))
+    assert not admission.refusal()
+
+
+def test_its_own_verdict_says_more_than_the_others(volume: Volume, backup: Path) -> None:
+    save_cluster(volume)
+    admission = start(volume, backup)
+    admission.report({'verdict': 'OUTDATED'})
+    assert not admission.is_undecided
+    admission.follow_group(Standing(objection=OF_GROUP, is_starting=True))
+    assert 'another volume has continued' in admission.refusal()
 
 
 # -- growth ---------------------------------------------------------------------------------------
@@ -105,7 +168,7 @@ def test_a_growing_server_first_asks_the_others_but_not_forever(volume: Volume) 
     assert not admission.refusal()
 
     admission = start(volume, None)
-    admission.follow_group('')
+    admission.follow_group(Standing())
     assert not admission.refusal()
 
 
@@ -116,10 +179,10 @@ def test_a_server_beside_another_site_waits_for_its_backup_or_a_person(
         volume: Volume, backup: Path, report: Message | None, refusal: str) -> None:
     run_alone(volume)
     admission = start(volume, backup)
-    admission.follow_group('')
+    admission.follow_group(Standing())
     assert not admission.needs_decision
-    admission.follow_group('', OF_GROUP)
-    admission.follow_group('')
+    admission.follow_group(Standing(contest=OF_GROUP))
+    admission.follow_group(Standing())
     admission.tick(2 * FIRST_LOOK)
     assert admission.refusal() == REFUSED + OF_GROUP
     assert admission.needs_decision and not admission.is_undecided
@@ -127,7 +190,7 @@ def test_a_server_beside_another_site_waits_for_its_backup_or_a_person(
         admission.report(report)
     else:
         admission.admit()
-    admission.follow_group('', OF_GROUP)
+    admission.follow_group(Standing(contest=OF_GROUP))
     assert refusal in admission.refusal() if refusal else not admission.refusal()
 
 
@@ -186,4 +249,5 @@ def test_a_crash_between_the_two_marks_leaves_the_restored_site_open(volume: Vol
     save_cluster(volume)
     (volume.path / AWAITS_RESTORE).unlink()
     admission = start(volume, None)
+    admission.follow_group(Standing())
     assert admission.place is PlaceState.NONE and not admission.refusal()

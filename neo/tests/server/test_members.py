@@ -460,9 +460,8 @@ def test_two_old_members_that_return_in_turn_stay_closed(new_server: NewServer,
         shutil.rmtree(server.directory)
         server.directory.with_name(server.host).rename(server.directory)
         server.start()
-        second.wait_log('stay stopped')
-    for server in second, third:
-        server.wait_log('outdated, or a copy')
+        server.wait_log('stay stopped')
+    assert trio.refuses_applications()
 
 
 @release

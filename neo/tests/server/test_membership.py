@@ -115,6 +115,48 @@ def test_a_newcomer_says_which_server_lacks_the_list() -> None:
     assert stands(member('b'), old('a'), old('c')) == Standing()
 
 
+# -- a start --------------------------------------------------------------------------------------
+CLOSED = Running(SITE, has_data=True)
+
+
+def wait_of(own: Member, *others: Member | Absent, cluster: Running | None = CLOSED,
+            **fields: Any) -> tuple[bool, bool, bool]:
+    found = stands(own, *others, cluster=cluster, **fields)
+    return bool(found.objection), found.is_starting, found.lacks_answer
+
+
+def test_the_backup_of_any_member_keeps_a_starting_cluster_closed() -> None:
+    outdated = old('c', is_outdated=True)
+    assert 'the server c shows' in stands(old('a'), old('b'), outdated, cluster=CLOSED).objection
+    assert wait_of(old('a', awaits_restore=True), old('b'), outdated) == (True, False, False)
+    assert wait_of(old('a'), old('b'), old('c', is_looking=True)) == (False, True, False)
+    assert wait_of(old('a'), old('b'), old('c'), cluster=None) == (False, True, True)
+    assert not any(wait_of(old('a'), old('b'), old('c')))
+    assert not any(wait_of(old('a'), SILENT, outdated, cluster=replace(CLOSED, admits=True)))
+
+
+@pytest.mark.parametrize('other', [{'is_sole': True}, {'cluster_id': THIRD}, {'is_running': False},
+                                   {'awaits_restore': True}])
+def test_only_a_member_of_the_running_cluster_can_object(other: dict[str, Any]) -> None:
+    peer = old('c', is_outdated=True, is_looking=True, **other)
+    assert wait_of(old('a'), old('b'), peer) == (False, False, True)
+
+
+def test_no_answer_is_needed_from_a_server_without_a_backup_or_beside_a_confirmed_one() -> None:
+    assert wait_of(old('a'), old('b'), SILENT) == (False, False, True)
+    assert not any(wait_of(old('a'), old('b'), member('c', place=PlaceState.NONE)))
+    assert not any(wait_of(old('a'), old('b', place=PlaceState.OWN), SILENT))
+    writer = old('a', place=PlaceState.OWN)
+    assert not any(wait_of(writer, old('b'), SILENT))
+    assert wait_of(writer, member('b'), SILENT, is_growing=True) == (False, False, True)
+    assert not any(wait_of(old('a'), member('b'), member('c'), is_growing=True))
+
+
+def test_the_members_of_a_cluster_share_its_predecessors() -> None:
+    peers = old('b', predecessors=(NEW,)), old('c', cluster_id=NEW, predecessors=(THIRD,))
+    assert stands(old('a'), *peers).predecessors == (NEW.hex(),)
+
+
 # -- growth ---------------------------------------------------------------------------------------
 @pytest.mark.parametrize('third, why', [
     (member('c'), ''), (old('c'), ''), (member('c', masters=MASTERS[::-1]), ''),
@@ -182,6 +224,70 @@ def test_a_lone_volume_runs_beside_a_site_only_if_it_may_own_the_backup(place: P
     assert ('another site is running on b and c' in found.contest) == is_unread
     assert not stands(lone, member('b'), member('c')).contest
     assert not stands(old('a', place=place), old('b'), old('c', cluster_id=THIRD)).contest
+
+
+SOLE = Running(SITE, admits=True, is_sole=True)
+BEFORE, AFTER = b'before'.ljust(16), b'after'.ljust(16)
+
+
+def is_of_the_past(own: Member, *others: Member | Absent, **fields: Any) -> bool:
+    found = stands(own, *others, **fields)
+    return found.is_left_over and 'from the past' in found.why_down
+
+
+def test_a_snapshot_from_before_the_growth_stays_stopped() -> None:
+    snapshot = old('a', is_sole=True, place=PlaceState.OWN)
+    assert is_of_the_past(snapshot, old('b', False), SILENT, cluster=SOLE, is_growing=True)
+    held = old('a', False, is_sole=True, is_held=True)
+    assert is_of_the_past(held, old('b'), old('c'), is_growing=True)
+    assert is_of_the_past(held, SILENT, SILENT, is_growing=True)
+    assert 'another cluster' in stands(held, old('b', cluster_id=NEW), SILENT,
+                                       is_growing=True).why_down
+    assert not stands(held, member('b'), member('c'), is_growing=True).is_left_over
+
+
+def test_a_server_that_is_adding_the_others_is_no_snapshot() -> None:
+    sole = old('a', is_sole=True)
+    for cluster in None, replace(SOLE, is_sole=False):
+        assert not is_of_the_past(sole, old('b'), old('c'), cluster=cluster, is_growing=True)
+    assert not is_of_the_past(old('a'), old('b'), old('c'), cluster=SOLE, is_growing=True)
+    assert not is_of_the_past(sole, old('b'), old('c'), cluster=SOLE)
+    removed = old('b', is_sole=True)
+    assert not is_of_the_past(sole, removed, member('c'), cluster=SOLE, is_growing=True)
+
+
+def test_volumes_that_a_forced_start_has_left_out_stop_unless_their_masters_can_follow() -> None:
+    def survivor(**fields: Any) -> Member:
+        return old('a', **{'is_sole': True, 'timeline': AFTER, 'left_timelines': (BEFORE,),
+                           **fields})
+
+    second, third = [old(host, timeline=BEFORE) for host in 'bc']
+    assert is_of_the_past(second, survivor(masters=MASTERS[:1]), third)
+    assert is_of_the_past(second, survivor(is_growing=True), third)
+    assert is_of_the_past(second, survivor(), SILENT, is_growing=True)
+    assert not is_of_the_past(second, survivor(), third)
+    assert not is_of_the_past(second, survivor(is_growing=True, is_sole=False), third)
+    assert not is_of_the_past(old('b', timeline=AFTER), survivor(is_growing=True), third)
+    assert not is_of_the_past(survivor(), second, third, cluster=SOLE, is_growing=True)
+
+
+def test_two_volumes_from_before_a_restore_stay_stopped() -> None:
+    def restored(**fields: Any) -> Member:
+        return old('c', False, **{'cluster_id': NEW, 'predecessors': (SITE,), **fields})
+
+    assert stands(old('a'), old('b'), restored(), cluster=CLOSED).is_left_over
+    assert is_left_over(old('a', False), old('b', False), restored())
+    first, second = [old(host, False, is_held=True) for host in 'ab']
+    assert is_left_over(first, second, SILENT)
+    assert not is_left_over(first, second, member('c'))
+    assert 'a belongs to another' in stands(restored(), first, second, has_waited=True).why_down
+    assert is_left_over(old('a', False, is_sole=True, is_held=True), restored(), member('b'))
+
+    serving = replace(CLOSED, admits=True)
+    assert not stands(old('a'), old('b'), restored(), cluster=serving).is_left_over
+    for other in {'is_held': True}, {'awaits_restore': True}, {'predecessors': (THIRD,)}:
+        assert not is_left_over(old('a'), old('b'), restored(**other))
+    assert not is_left_over(old('a', predecessors=(NEW,)), old('b'), restored())
 
 
 def test_no_stranger_stops_a_cluster_that_may_be_the_site() -> None:
