@@ -289,8 +289,8 @@ def _why_left_over(view: View) -> str:
     # It must not serve while the member that has shown this restarts.
     if view.own.state.is_held and view.absent:
         same = view.of_same_cluster
-        if not same:
-            return OF_THE_PAST if view.is_growing and not view.strangers else OF_OTHER_CLUSTER
+        if not (same or view.is_growing):
+            return OF_OTHER_CLUSTER
         if all(peer.state.is_held for peer in same):
             return OF_THE_PAST
     return ''

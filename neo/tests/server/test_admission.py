@@ -105,6 +105,9 @@ def test_a_new_volume_still_awaits_its_restore_after_a_restart(start):
     admission.tick(2 * FIRST_LOOK)
     assert 'cannot be read' in admission.refusal() and not admission.may_back_up
     assert 'create that directory' not in admission.refusal()
+    admission.report({'problem': 'it does not exist', 'is_missing': True})
+    admission.report({})
+    assert 'create that directory' in admission.refusal()
     assert not admission.is_undecided
     admission.admit()
     assert not start().awaits_restore

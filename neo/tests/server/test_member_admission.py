@@ -26,13 +26,13 @@ def test_a_member_that_lacks_a_file_is_new_even_without_a_backup(volume: Volume,
     admission.follow_group(Standing())
     assert not admission.refusal() and not admission.is_undecided
     (volume.path / lost).unlink()
-    assert start(volume, None).refusal() == ASKING
+    assert start(volume, None).awaits_restore
 
 
 def test_a_restart_does_not_open_a_new_cluster(volume: Volume) -> None:
     start(volume, None)
     save_cluster(volume)
-    assert start(volume, None).refusal() == ASKING
+    assert start(volume, None).awaits_restore
 
 
 @pytest.mark.parametrize('field', ['is_free', 'has_site'])
@@ -131,6 +131,7 @@ def test_an_objection_outlasts_a_restart_of_its_server(volume: Volume,
     admission.follow_group(Standing(is_starting=True, lacks_answer=True))
     assert not admission.is_undecided
     admission.tick(2 * FIRST_LOOK)
+    admission.follow_group(Standing(lacks_answer=True))
     assert admission.refusal() == REFUSED + OF_GROUP and admission.needs_decision
     assert not admission.is_outdated    # or the members would keep each other closed
     if is_accepted_here:

@@ -280,6 +280,9 @@ def test_two_volumes_from_before_a_restore_stay_stopped() -> None:
     first, second = [old(host, False, is_held=True) for host in 'ab']
     assert is_left_over(first, second, SILENT)
     assert not is_left_over(first, second, member('c'))
+    assert is_of_the_past(first, second, SILENT)
+    assert not is_left_over(first, second, old('d', False), SILENT)     # a person has restarted d
+    assert 'another cluster' in stands(first, SILENT, SILENT).why_down
     assert 'a belongs to another' in stands(restored(), first, second, has_waited=True).why_down
     assert is_left_over(old('a', False, is_sole=True, is_held=True), restored(), member('b'))
 
