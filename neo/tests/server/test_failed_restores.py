@@ -73,8 +73,7 @@ def test_a_restore_whose_terminal_is_gone_can_be_ended(new_server: NewServer, ba
 def kill_during_restore(server: Server) -> None:
     """Kill the server with all that runs beside it, as a container ends."""
     cluster = OwnCluster(str(server.directory))
-    with subprocess.Popen([sys.executable, '-m', 'neo.scripts.neoctl', 'restore', '-y'], cwd='/',
-                          env=server.environment, start_new_session=True) as restore:
+    with server.popen('neoctl', 'restore', '-y') as restore:
         try:
             wait_for(lambda: (found := cluster.wait_running(0)) and is_restoring(found),
                      'the restore', interval=.01)

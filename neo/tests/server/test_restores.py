@@ -131,6 +131,9 @@ def test_copies_of_production_leave_its_backup_alone(new_server, backup, tmp_pat
     production.start().wait_status('OK')
 
     # A person may decide otherwise, but not while production is running.
+    production.wait_log('following cluster')
+    staging.stop()                      # it has started without the wait for a writer
+    staging.start().wait_status('is NOT backed up')
     said = staging.ctl(*advised(status, 'other server, and run `neoctl resume --accept-data`'),
                        '-y', status=1)
     assert 'still writing' in said

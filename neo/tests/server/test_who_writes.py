@@ -304,7 +304,7 @@ def test_a_volume_that_has_served_before_its_backup_was_mounted_stays_open(new_s
     if is_outdated:
         snapshot.start().wait_status('is NOT backed up')
     else:
-        snapshot.wait_backup()
+        snapshot.wait_backup(2 * SILENCE)
     assert snapshot.names() == 'meanwhile page'
 
 
