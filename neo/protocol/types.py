@@ -473,7 +473,10 @@ command, and `is_held` while it keeps its master and storage stopped.  `set_asid
 of their files between two orders, and `obstacle` says why those cannot move.  Its disk has `size`
 bytes.  It `is_writing` the backup, and `is_stopping` after a signal.  While the cluster cannot
 start, its storage has all data up to `last_commit` (0: it lacks a partition), `is_behind` if it
-knows that it has missed commits, and its backup ends at `last_saved`.  None: unknown.""",
+knows that it has missed commits, and its backup ends at `last_saved`.  None: unknown.
+Its master has saved the `timeline`, which forced starts have made out of the
+`left_timelines`.  Restores have replaced the `predecessors` with its cluster.  It keeps
+applications out while it `is_looking` at its backup, or if by that the cluster `is_outdated`.""",
                      cluster=Name, masters=List(Address, limits.MAX_MASTERS),
                      cluster_id=Optional(Uuid),
                      copies=Count, is_sole=Bool, awaits_restore=Bool, is_growing=Bool,
@@ -483,7 +486,12 @@ knows that it has missed commits, and its backup ends at `last_saved`.  None: un
                      is_stopping=New(Bool, False, since=NEO_3_0),
                      last_commit=New(Optional(Tid), None, since=NEO_3_0),
                      is_behind=New(Bool, False, since=NEO_3_0),
-                     last_saved=New(Optional(Tid), None, since=NEO_3_0))
+                     last_saved=New(Optional(Tid), None, since=NEO_3_0),
+                     timeline=New(Optional(Uuid), None, since=NEO_3_0),
+                     left_timelines=New(List(Uuid, limits.MAX_CUTS), (), since=NEO_3_0),
+                     predecessors=New(List(Uuid, limits.MAX_PREDECESSORS), (), since=NEO_3_0),
+                     is_looking=New(Bool, False, since=NEO_3_0),
+                     is_outdated=New(Bool, False, since=NEO_3_0))
 Staging = Struct('Staging', """The mark of a staging copy: its `source`, and the `time` at which its
 last refresh began.""", source=Label, time=Time, is_unfinished=Bool)
 RestoredFrom = Struct('RestoredFrom', """The source of a restore: a `point` in time of a `branch` in

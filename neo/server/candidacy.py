@@ -38,6 +38,7 @@ class Candidacy:
 
     def become_writer(self) -> Record:
         """Wait until this member writes the backup, and return its first record."""
+        self._report_record()
         self._report_first_impression()
         self._admit_early()
         unanswered = 0
@@ -53,6 +54,10 @@ class Candidacy:
                 if unanswered == MOST_UNANSWERED:
                     raise
                 time.sleep(1)
+
+    def _report_record(self) -> None:
+        """The time for which the server has watched the record shortens the wait of a restore."""
+        self._channel.send(record=self.lookout.record, record_since=self.lookout.since)
 
     def _report_first_impression(self) -> None:
         """Say what the volume alone can tell: its cluster may never start."""
@@ -70,23 +75,27 @@ class Candidacy:
                 self._channel.send(is_suspect=False)
 
     def _admit_early(self) -> None:
-        """A whole look takes many requests, and the usual restart need not wait for it."""
+        """A whole look takes many requests.  The usual restart need not wait for it, but a cluster
+        that seems to be behind the backup waits however long that takes."""
         record = self.lookout.record
-        if self._volume.awaits_restore or record is None:
+        if self._volume.awaits_restore:
             return
         last_saved = None
         with suppress(*FAILURES):       # the look reports that
             last_saved = self._site.backups.last_tid()
         description = self._wait_for_cluster()
         has_reached_it = last_saved is not None and last_saved <= description.last_tid
+        if last_saved is not None and not has_reached_it:
+            self._channel.send(is_suspect=True)
         # Asking the primary takes longer than reading the volume.
-        is_known = is_own(self._writer.claims.of(record.site), record)
+        is_known = record is not None and is_own(self._writer.claims.of(record.site), record)
         if has_reached_it and (is_known or self._writer.is_own(record)):
             self._channel.send(is_up_to_date=True)
 
     def _attempt(self) -> Record | None:
         files_before = self.lookout.files
         facts = self.lookout.look(self._wait_for_cluster())
+        self._report_record()
         decision = decide(facts)
         self._was_emptied |= decision.verdict is Verdict.EMPTIED
         is_standing_by = facts.turn is Turn.OTHER       # then new files may be the writer's own

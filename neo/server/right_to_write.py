@@ -3,7 +3,10 @@
 
 The writer keeps replacing a random token in a record of the backup, and its cluster notes each
 token first.  So the record shows whether the last writer was a member of this cluster, and whether
-that writer is alive.  The transactions show whether this cluster could take its place."""
+that writer is alive.  The transactions show whether this cluster could take its place.
+
+Only watching the record proves that its writer is silent.  Its date comes from the clock of a store
+or a file server, which may differ from ours by any amount."""
 from dataclasses import dataclass
 from enum import Enum, auto
 from typing import NamedTuple
@@ -14,8 +17,8 @@ from ..protocol.types import WriterClaim
 BEAT = 10.0                     # seconds between two tokens
 NEXT_BEAT = 1.5 * BEAT          # … after which a living writer has certainly changed the record
 SILENCE = 60.0                  # … after which another cluster may take over: a restart takes less
-SKEW = 900.0                    # … by which the clocks may differ: S3 accepts no more
 HALF = 16                       # characters of a token
+NO_RECORD = 'no record'         # the `site` of a verdict about a backup that has no writer's record
 
 
 class Record(NamedTuple):
@@ -57,13 +60,12 @@ class Facts:
     claim: WriterClaim | None   # the cluster's, to that record; without a record, its latest one
     data: Data
     turn: Turn = Turn.OWN
-    age: float = 0              # of the record, in seconds, when this member first saw it
-    watched: float = 0          # seconds since then
+    watched: float = 0          # seconds since this member first saw that record
     has_changed: bool = False   # this member has just seen another record there
-    has_own_clock: bool = False         # the age is reliable, as in a directory
     may_be_other_disk: bool = False     # it is a directory, and another member has written last
     # The tenure in which this very place was last known to have a backup of this cluster.
     saved_in: str | None = None
+    is_replaced: bool = False   # the backup there is that of a successor of this cluster
     is_new: bool = False        # the volume awaits a restore
     is_serving: bool = False    # the cluster admits applications, or has done so unchecked
 
@@ -120,14 +122,6 @@ def was_writer(claim: WriterClaim) -> bool:
     return claim.token != SERVED or bool(claim.rival)
 
 
-def silence_left(age: float) -> float:
-    """Return for how many seconds a record of this age must stay as it is before a takeover."""
-    if age > SKEW + SILENCE:
-        return 0
-    # Our clock may be ahead of the medium's, so the age alone proves nothing.
-    return max(SILENCE - age, NEXT_BEAT)
-
-
 def _was_emptied(facts: Facts) -> bool:
     """New files there would let a mirror erase the last copy.  So only a person begins again, by a
     takeover, which starts a new tenure."""
@@ -144,11 +138,13 @@ def _without_record(facts: Facts) -> Decision:
         return Decision(Verdict.UNDECIDED)
     if facts.data is Data.NO_SITE:
         return _after(0, facts, Verdict.TAKE_OVER, Verdict.UNDECIDED)
-    if claim is None or facts.is_new:
+    if facts.is_new:
         return Decision(Verdict.FOREIGN)
-    if facts.data is Data.LACKING and was_writer(claim):
+    if _is_behind(facts):
+        if claim is None or not was_writer(claim):
+            return _as_outdated_stranger(facts, NO_RECORD)
         return _as_outdated(facts, claim, claim.rival or ALIVE)
-    if is_intact(claim) and facts.data in (Data.ALL, Data.UNSETTLED):
+    if claim is not None and is_intact(claim) and facts.data in (Data.ALL, Data.UNSETTLED):
         # A living writer puts its record back.
         return _after(NEXT_BEAT, facts, Verdict.TAKE_OVER, Verdict.WAIT)
     return Decision(Verdict.FOREIGN)
@@ -156,10 +152,23 @@ def _without_record(facts: Facts) -> Decision:
 
 def _as_stranger(facts: Facts, record: Record) -> Decision:
     """A place without a site is free, unless its writer has yet to finish a first file."""
+    if _is_behind(facts) and not facts.is_new:
+        return _as_outdated_stranger(facts, record.site)
     if facts.data is not Data.NO_SITE or facts.has_changed:
         return Decision(Verdict.FOREIGN)
-    seconds = 0 if record.has_stopped else silence_left(facts.age)
+    seconds = 0 if record.has_stopped else SILENCE
     return _after(seconds, facts, Verdict.TAKE_OVER, Verdict.UNDECIDED)
+
+
+def _is_behind(facts: Facts) -> bool:
+    return facts.data is Data.LACKING or facts.is_replaced
+
+
+def _as_outdated_stranger(facts: Facts, site: str) -> Decision:
+    """The cluster has never written this backup, but its site has: this is a snapshot from before
+    the backup was begun there.  The new claim outranks what a failed takeover may have left."""
+    beat = facts.claim.beat + 1 if facts.claim else 0
+    return _as_outdated(facts, WriterClaim(site, beat, OUTDATED, '', ''), ALIVE)
 
 
 def _as_last_writer(facts: Facts, claim: WriterClaim, record: Record) -> Decision:
@@ -170,11 +179,7 @@ def _as_last_writer(facts: Facts, claim: WriterClaim, record: Record) -> Decisio
     if facts.data is Data.OF_OTHER_CLUSTER and not facts.is_new:        # a takeover was interrupted
         return Decision(Verdict.FOREIGN)
     # A writer that has crashed looks like a fresh copy of one that is alive.
-    seconds = NEXT_BEAT
-    if record.has_stopped or facts.age > SKEW:
-        seconds = 0
-    elif facts.has_own_clock:
-        seconds -= facts.age
+    seconds = 0 if record.has_stopped else NEXT_BEAT
     return _after(seconds, facts, Verdict.WRITE, Verdict.WAIT)
 
 
@@ -189,7 +194,7 @@ def _as_former_writer(facts: Facts, claim: WriterClaim, record: Record) -> Decis
         return outdated
     # A cluster that has served keeps serving meanwhile.
     meanwhile = Verdict.WATCH if outdated.verdict is Verdict.OUTDATED else Verdict.FOREIGN
-    decision = _after(silence_left(facts.age), facts, Verdict.TAKE_OVER, meanwhile)
+    decision = _after(SILENCE, facts, Verdict.TAKE_OVER, meanwhile)
     return decision._replace(claim=outdated.claim)
 
 

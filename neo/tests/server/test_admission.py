@@ -105,6 +105,9 @@ def test_a_new_volume_still_awaits_its_restore_after_a_restart(start):
     admission.tick(2 * FIRST_LOOK)
     assert 'cannot be read' in admission.refusal() and not admission.may_back_up
     assert 'create that directory' not in admission.refusal()
+    admission.report({'problem': 'it does not exist', 'is_missing': True})
+    admission.report({})
+    assert 'create that directory' in admission.refusal()
     assert not admission.is_undecided
     admission.admit()
     assert not start().awaits_restore
@@ -143,6 +146,17 @@ def test_the_volume_notes_that_it_serves_without_its_backup(start, tmp_path, rep
     volume.end_unchecked()
     admission.tick(2)
     assert volume.unchecked_since() is None
+
+
+def test_the_watch_of_a_record_outlasts_the_job(start):
+    admission = start()
+    admission.report({'record': ['site', 7], 'record_since': 1})
+    admission.report({'record': ['site', 7], 'record_since': 5})
+    admission.report({})
+    admission.tick(9)
+    assert admission.watch == {'record': ['site', 7], 'seconds': 8}
+    admission.report({'record': ['site', 8], 'record_since': 7})
+    assert admission.watch == {'record': ['site', 8], 'seconds': 2}
 
 
 def test_a_problem_of_the_job_is_a_warning(start):

@@ -29,7 +29,7 @@ def options_of_master(volume: Volume, masters: str) -> set[str]:
 
 # -- formation ------------------------------------------------------------------------------------
 def test_a_new_cluster_needs_all_members_and_gets_two_copies(volume: Volume) -> None:
-    assert {'--autostart=3', '--replicas=1'} <= options_of_master(volume, THREE)
+    assert '--autostart=3' in options_of_master(volume, THREE)
     assert not volume.is_growing
 
 
@@ -126,6 +126,19 @@ def test_the_state_follows_the_file_of_the_master(volume: Volume) -> None:
     assert (state.cluster_id, state.copies, state.is_sole) == (SITE, 3, False)
     volume.set_aside()
     assert group.state(is_busy=False).cluster_id is None
+
+
+def test_a_member_remembers_the_predecessors_only_of_its_own_cluster(volume: Volume) -> None:
+    earlier = b'old!' * 4
+    group = start(volume)
+    report(group, predecessors=[earlier.hex()])
+    save_cluster(volume)
+    assert not group.state(is_busy=False).predecessors
+    report(group, predecessors=[earlier.hex(), SITE.hex()])
+    report(group)
+    assert start(volume).state(is_busy=False).predecessors == (earlier,)
+    volume.set_aside()
+    assert not group.state(is_busy=False).predecessors
 
 
 def test_an_unfinished_creation_or_a_damaged_state_is_no_cluster(volume: Volume) -> None:

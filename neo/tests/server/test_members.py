@@ -129,7 +129,7 @@ def test_one_copy_and_several_directories_are_reported(new_server: NewServer,
     first.ctl('tweak')
     status = first.wait_status('has only one copy')
     assert status.count('has only one copy') == 1
-    first.ctl(*advised(status, 'stops it. %s `neoctl set replicas 1`'))
+    first.ctl(*advised(status, 'stops it. %s `neoctl set replicas %d`'))
     first.ctl(*advised(status, '`, and then `neoctl tweak`', 'membership.py'))
     trio.wait_redundant()
 
@@ -146,7 +146,7 @@ def test_one_becomes_three_when_the_newcomers_start_first(new_server: NewServer,
         wait_for(lambda server=newcomer: probe(server) == 'ok', 'readiness')  # type: ignore[misc]
     first.wait_status('is added once %s has the same NEO_MASTERS' % first.host)
     list_all(trio)
-    first.wait_log('the site now has two copies')
+    first.wait_log('the site now has 3 copies')
     trio.wait_redundant()
     first.wait_status('OK')
     first.kill()
@@ -183,7 +183,7 @@ def test_the_site_serves_alone_until_all_newcomers_fit(new_server: NewServer) ->
 
     third.variables['MASTERS'] = trio.masters
     trio.lose(third)
-    first.wait_log('the site now has two copies')
+    first.wait_log('the site now has 3 copies')
     assert trio.names() == 'page'
 
 
@@ -198,7 +198,7 @@ def test_a_list_without_its_own_name_only_delays_the_growth(new_server: NewServe
     list_all(trio)
     for newcomer in newcomers:
         newcomer.start()
-    first.wait_log('the site now has two copies')
+    first.wait_log('the site now has 3 copies')
 
 
 @release
@@ -231,7 +231,7 @@ def test_a_removed_member_is_not_added_again(new_server: NewServer) -> None:
     list_all(trio)
     for newcomer in trio.servers[1:]:
         newcomer.start()
-    first.wait_log('the site now has two copies')
+    first.wait_log('the site now has 3 copies')
     first.ctl('set', 'replicas', '0', '-y')
     for newcomer in trio.servers[1:]:
         first.ctl('drop', newcomer.host + '-storage', '-y')
@@ -445,9 +445,8 @@ def test_two_old_members_that_return_in_turn_stay_closed(new_server: NewServer,
         shutil.rmtree(server.directory)
         server.directory.with_name(server.host).rename(server.directory)
         server.start()
-        second.wait_log('stay stopped')
-    for server in second, third:
-        server.wait_log('outdated, or a copy')
+        server.wait_log('stay stopped')
+    assert trio.refuses_applications()
 
 
 @release
@@ -560,7 +559,7 @@ def test_a_volume_of_2_8_grows_with_its_upgrade(new_server: NewServer, backup: P
     first.checkout = present
     with closing(ZODB.DB(first.storage(wait_timeout=30))) as database:
         list_all(trio)
-        first.wait_log('the site now has two copies')
+        first.wait_log('the site now has 3 copies')
         first.kill()
         with database.transaction() as connection:      # it was given only the first server
             assert 'page' in connection.root()

@@ -13,7 +13,7 @@ from ...local.control import TO_PAGE
 from ..daemons import DEADLINE, wait_for
 from .servers import Server
 
-REDUNDANT = 90.0                # seconds in which the second copy is complete
+REDUNDANT = 90.0                # seconds in which the copies are complete
 
 
 class Trio:
@@ -42,7 +42,7 @@ class Trio:
         for server in self.servers:
             wait_for(lambda server=server: probe(server) == 'ok',  # type: ignore[misc]
                      'the copies of ' + server.directory.name, REDUNDANT, interval=.2)
-        wait_for(lambda: 'any 1 machine' in self.servers[0].ctl('print', 'summary'), 'two copies',
+        wait_for(lambda: 'any 1 machine' in self.servers[0].ctl('print', 'summary'), 'the copies',
                  interval=.3)
 
     @contextmanager
