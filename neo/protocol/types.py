@@ -630,7 +630,9 @@ Origin = Struct('Origin', """A storage replicated all or part of a partition's t
 Copies = Struct('Copies', """What a storage holds.  A partition that is readable according to its
 committed table has everything up to `complete`; one that is catching up, up to its tid in `filled`.
 Partitions in `lacks` have no more than that, whatever their watermarks say.  Partitions that were
-found wrong have everything else up to their tid in `doubted`.""",
+found wrong have everything else up to their tid in `doubted`.  Up to its tid in `locked`, a
+partition of `filled` lacks nothing either, but has only locked the last transactions.""",
                 complete=Tid, filled=List(RowTid, limits.MAX_PARTITIONS),
                 lacks=List(Count, limits.MAX_PARTITIONS),
-                doubted=Default(List(RowTid, limits.MAX_PARTITIONS), ()))
+                doubted=Default(List(RowTid, limits.MAX_PARTITIONS), ()),
+                locked=New(List(RowTid, limits.MAX_PARTITIONS), (), since=NEO_3_0))

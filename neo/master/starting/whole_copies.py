@@ -7,7 +7,7 @@ from collections.abc import Iterable
 
 from ...cluster.table.floor import FLOOR, FULL, copies_needed
 from ...cluster.table.partition_table import PartitionTable
-from ...protocol.types import CellState, Floor, Unfinished
+from ...protocol.types import MAX_TID, CellState, Floor, Unfinished
 from ..acknowledged import Tids
 from .in_doubt import Now, States, last_told, locked_by, tid_of
 
@@ -29,10 +29,11 @@ class WholeCopies:
         up to which each storage knows its copy to be complete."""
         found = dict(copies)
         for id in self._candidates(partition):
-            filled = dict(self._states[id].copies.filled)
-            # Otherwise it knows that it is out of date, and may have locked transactions blindly.
-            if copies[id] and partition not in filled:
-                found[id] = max(copies[id], self._last_locked(id))
+            has = self._states[id].copies
+            # Once it knew that it was out of date, it may have locked transactions blindly.
+            limit = dict(has.locked).get(partition, 0) if partition in dict(has.filled) else MAX_TID
+            if copies[id]:
+                found[id] = max(copies[id], min(limit, self._last_locked(id)))
         return found
 
     def among(self, partition: int, copies: dict[str, int]) -> list[str]:

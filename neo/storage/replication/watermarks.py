@@ -7,6 +7,7 @@ from ...protocol.types import MAX_TID, NO_PACK, CellState, Copies, Pack, RowTid,
 from ..base import StorageBase
 
 CONFIRMED = 'confirmed'         # (timeline, tid); outside State: older releases ignore it
+IN_DOUBT = 'in_doubt'           # `_outdated` and `_in_doubt` of Cells; likewise
 
 IsPacked = Callable[[int, Pack], bool]          # is this partition packed by this pack?
 
@@ -36,8 +37,9 @@ class Cells:
         self._confirmed: tuple[bytes | None, int] = node.engine.get(CONFIRMED) or (None, 0)
         # The partitions that have just become out of date, and the tids of the transactions that
         # were locked at that time, by ttid.
-        self._outdated: dict[int, int] = {}     # with their watermarks
-        self._in_doubt: dict[int, int] = {}
+        outdated, in_doubt = node.engine.get(IN_DOUBT) or ((), ())
+        self._outdated: dict[int, int] = dict(outdated)         # with their watermarks
+        self._in_doubt: dict[int, int] = dict(in_doubt)
         # By partition, in this term: the ranges of tids to replicate, both ends inclusive …
         self.orders: dict[int, list[tuple[int, int]]] = {}
         self.copied: dict[int, int] = {}        # … and the last tid, once all have arrived
@@ -101,6 +103,7 @@ class Cells:
         if outdated:
             self._outdated = outdated
             self._in_doubt = {txn.ttid: txn.tid for txn in node.engine.locked()}
+            self._save_in_doubt()
         if complete != self.complete:
             self.complete = complete
             self._save()
@@ -188,11 +191,29 @@ class Cells:
         tid = self._in_doubt.pop(ttid, None)
         if tid is None:
             return
-        # A watermark that has changed meanwhile may have been reset.
-        partitions = [partition for partition, before in self._outdated.items()
-                      if 0 < before < tid and self.complete.get(partition) == before]
+        partitions = self._extended_by(tid)
         self._outdated = dict.fromkeys(partitions, tid)
+        self._save_in_doubt()
         self.raise_to(partitions, tid)
+
+    def _extended_by(self, tid: int) -> list[int]:
+        """Return the partitions that lack nothing before this in-doubt transaction."""
+        # A watermark that has changed meanwhile may have been reset.
+        return [partition for partition, before in self._outdated.items()
+                if 0 < before < tid and self.complete.get(partition) == before]
+
+    def _locked_marks(self) -> tuple[RowTid, ...]:
+        """Return how far the out-of-date copies reach if the in-doubt transactions are kept."""
+        tid = max([txn.tid for txn in self._node.engine.locked() if txn.ttid in self._in_doubt],
+                  default=0)
+        return tuple([RowTid(partition, tid) for partition in sorted(self._extended_by(tid))])
+
+    def _save_in_doubt(self) -> None:
+        engine = self._node.engine
+        if self._in_doubt:
+            engine.put(IN_DOUBT, (tuple(self._outdated.items()), tuple(self._in_doubt.items())))
+        elif engine.get(IN_DOUBT):
+            engine.put(IN_DOUBT, ())
 
     def confirm(self, acknowledged: int) -> None:
         """Record up to where all partitions are complete, given that all up to this tid is
@@ -232,7 +253,7 @@ class Cells:
                      partition in self.complete or partition >= table.partitions
                      or node.id not in table.readable[partition])]
         return Copies(self._last_known(table), watermarks, tuple(lacks),
-                      tuple([RowTid(*mark) for mark in state.doubted]))
+                      tuple([RowTid(*mark) for mark in state.doubted]), self._locked_marks())
 
     def claim(self, partitions: Iterable[int]) -> None:
         """Record that these are reported as up to date: a table that makes them readable may be

@@ -67,6 +67,18 @@ def test_it_is_kept_if_that_copy_has_returned_but_not_replicated_yet() -> None:
     assert values(sim, range(2)) == [2, 1]
 
 
+@pytest.mark.parametrize('crashes', [False, True])
+def test_it_is_kept_if_that_copy_has_only_heard_that_it_is_out_of_date(crashes: bool) -> None:
+    sim, ids = at_the_floor(3)
+    sim.freeze(ids[2])                  # so nobody can say what became of the locked commit
+    sim.restart(ids[1])
+    sim.run_for(2)
+    assert sim.world.node(ids[1]).cells.complete
+    sim.kill(ids[2], *[ids[1]] * crashes)
+    force(sim, ids[:2])
+    assert values(sim, range(2)) == [2, 1]
+
+
 def test_later_commits_to_other_partitions_are_kept() -> None:
     sim, ids = at_the_floor(6)
     other = min(set(range(PARTITIONS)) - sim.primary().floor.below)
