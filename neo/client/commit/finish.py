@@ -100,6 +100,10 @@ class Outcomes:
                     # Others may have been committed before it, which are not known here.
                     client.told.add(tid, None)
                     client.told.add(tid, without_chunks(operation.oids), operation)
+                    if tid < client.heard:
+                        # At the floor, ZODB may have heard of later ones.  This sets its tid back,
+                        # so a snapshot that begins now may miss their invalidations.
+                        client.told.add(client.heard, None)
                 operation.succeed(client, tid)
             operation.settled(client)
         if not self.answerable(client):
