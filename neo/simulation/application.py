@@ -162,9 +162,18 @@ class Application:
         self._delivering = False
         while self.client.invalidations:
             tid, oids, _ = self.client.invalidations.popleft()
+            if self._is_made_good(tid):
+                continue
             self.history.hears(self.label, tid, oids)
             self.client.now = self.process.now()
             self.client.delivered(tid)
+
+    def _is_made_good(self, tid):
+        """An own commit that was in doubt at the floor may be told after later ones, if ZODB's
+        caches are reset afterwards."""
+        last = self.client.last_tid
+        return tid < last and any(told.oids is None and told.tid >= last
+                                  for told in self.client.invalidations)
 
 
 class Work:

@@ -42,6 +42,13 @@ def choose_contested(rnd):
             'masters': masters, 'stateful': choose_stateful(rnd, masters, [0, .5, 1, 1, 1, 1])}
 
 
+def with_three_copies(options):
+    """Return these options of `Simulation`, changed so that the floor applies."""
+    storages = max(options['storages'], 3)
+    autostart = max(options.get('autostart', storages), 3)
+    return options | {'storages': storages, 'replicas': 2, 'autostart': autostart}
+
+
 def choose_run(seed):
     """Return how many consecutive oids share a partition: few, as a simulation has few objects."""
     return Random('placement %s' % seed).choice([1, 1, 1, 2, 3, 8])

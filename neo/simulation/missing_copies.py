@@ -8,18 +8,20 @@ from collections.abc import Collection, Iterator
 from typing import Any
 
 from ..cluster.table.partition_table import PartitionTable
-from ..protocol.types import CellState
-from .bypass_watch import storage_machines
+from ..protocol.types import CellState, NodeKind
 
+INTERVAL = .1                   # seconds between two looks while nothing changes
+LONGEST_STEP = 1.0              # seconds: a primary that is silent for longer cannot act
 SLACK = 6.0                     # seconds for the primary to notice that a rebuild is due
 FAILOVER_SLACK = 5.0            # seconds of the sum that a new primary may not know of
 COPYING = 60.0                  # seconds for the rebuild, and for all catch-ups before it
 
 
 class MissingCopies:
-    """An observer for BypassWatch.  No run lasts for the healthy day that ends a sum."""
+    """It looks when the primary sends a packet, which the probes make it do twice a second.  So it
+    adds no event to a run.  No run lasts for the healthy day that ends a sum."""
 
-    def __init__(self, sim: Any) -> None:
+    def __init__(self, sim: Any, rebuilds: Any) -> None:
         self._sim, self._world = sim, sim.world
         self.relapsing: str | None = None       # id of a storage, while no person moves partitions
         self.once_bypassed: set[str] = set()
@@ -29,9 +31,27 @@ class MissingCopies:
         self._waiting = defaultdict[str, float](float)
         self._terms = defaultdict[str, set[int]](set)
         self._rebuilt: set[tuple[int, str]] = set()     # stand-ins for the relapsing storage
+        self._looked = 0.0
+        self._seen: object = None
         sim.world.table_oracles.append(self._complaints)
+        sim.world.packet_oracles.append(self._on_packet)
+        if rebuilds is not None:
+            rebuilds.once_bypassed = self.once_bypassed
 
-    def __call__(self, primary: Any, seconds: float) -> None:
+    def _on_packet(self, sender: Any, receiver: Any, packet: Any, request_id: int) -> None:
+        node = sender.node
+        if node.kind != NodeKind.MASTER or node.serving is None:
+            return
+        now = self._world.now
+        state = node.announcements.bypassed, node.tables.in_force.key
+        is_due = state != self._seen or now >= self._looked + INTERVAL
+        if is_due and node is self._sim.primary():
+            seconds = min(now - self._looked, LONGEST_STEP)
+            self._looked = now
+            self._seen = state
+            self._look(node, seconds)
+
+    def _look(self, primary: Any, seconds: float) -> None:
         table = primary.tables.in_force
         bypassed = primary.announcements.bypassed
         period = table.policies.rebuild_after
@@ -68,7 +88,7 @@ class MissingCopies:
     def _able(self, primary: Any) -> set[str]:
         """Return the storages that can take copies."""
         table = primary.tables.in_force
-        machines = storage_machines(self._sim)
+        machines = self._sim.storage_machines()
         excluded = {*table.leaving, *[window.node for window in table.maintenance],
                     *dict(table.rebuild.replacements), *primary.announcements.bypassed}
         return {id for id in table.storages() if id in primary.members.storages

@@ -1,9 +1,8 @@
-"""Runs with sick machines that are steered towards one promise of a bypass.
+"""Runs with sick machines that are steered towards one promise of a bypass, or of the floor.
 
-    loss       another machine is lost forever (second_failure.py)
+    loss       two failures lead to the floor, and then any one disk is lost (lost_disk.py)
     relapse    a disk passes each probation, and is slow again (missing_copies.py)
-    work       maintenance or a drain is announced, before or during a bypass (planned_work.py)
-    stop       a storage is stopped in good order during a bypass (planned_work.py)
+    stop       a storage is stopped in good order during a bypass, and no commit fails
 
 Left to chance, few runs have a bypass at all, and hardly any has these events during one.
 """
@@ -11,26 +10,25 @@ from collections.abc import Callable
 from random import Random
 from typing import Any
 
-from ..protocol.limits import AMOUNTS
-from ..protocol.packets import Retire, SetBypassSlow, SetMaintenance, Tweak
-from .bypass_watch import BypassWatch, storage_machines
+from ..protocol.limits import AMOUNTS, WAIT_TIMEOUT
+from ..protocol.packets import Finish, Lock, Tweak, Unlock, Vote
+from .calm import Calm
 from .commands import Commands
+from .lost_disk import LostDisk
 from .missing_copies import MissingCopies
-from .planned_work import PlannedWork, stop_bypassed_storage, stop_other_storage
-from .rebuilds import Rebuilds
-from .second_failure import SecondFailure
-from .set_aside import SetAside
 from .sickness import Sickness
 
 NO_PLOT = 'none'
-SHARES = {NO_PLOT: 30, 'loss': 40, 'relapse': 10, 'work': 10, 'stop': 10}
-REBUILD_AFTER = {'loss': (None, None, None, 8, 12), 'relapse': (8, 25, 35), 'work': (None, None, 8),
-                 'stop': (None, None, 8)}
+SHARES = {NO_PLOT: 25, 'loss': 50, 'relapse': 10, 'stop': 15}
+REBUILD_AFTER = {'loss': (None, None, None, 8, 12), 'relapse': (8, 25, 35), 'stop': (None, None, 8)}
+# The packets of a commit at which a second failure may strike.
+MOMENTS = Vote.Answer, Finish, Lock, Lock.Answer, Lock.Answer, Finish.Answer, Unlock
 EVENTS = 70_000                 # after so many, a plot waits for nothing more
 WARM_UP = 3.0                   # seconds in which the primary learns the usual delays
 VERDICT = 40.0                  # seconds for which a bypass is awaited
 RELAPSES = 100.0                # seconds: the first two probations, and a part of the third
-CATCH_UP = 20                   # events
+CATCH_UP = 400                  # events from a restart to the end of a short catch-up
+GOING_ON = 10.0                 # seconds from a planned stop to the end of the wait at the floor
 STEP = .1                       # seconds between two looks for a moment that matters
 
 
@@ -38,54 +36,37 @@ def choose_plot(seed: object) -> str:
     return Random('plots %s' % seed).choices(list(SHARES), list(SHARES.values()))[0]
 
 
-def cluster_for_plot(options: dict[str, Any], rnd: Random) -> dict[str, Any]:
+def cluster_for_plot(kind: str, options: dict[str, Any], rnd: Random) -> dict[str, Any]:
     """Return these options of Simulation, changed so that a bypass is possible, and matters."""
-    return options | {'replicas': rnd.choice([1] * 9 + [2]), 'autostart': options['storages'],
-                      'partitions': max(options['partitions'], options['storages']),
+    storages = max(options['storages'], 4 if kind == 'relapse' else 3)      # one for a rebuild
+    return options | {'storages': storages, 'autostart': storages,
+                      'partitions': max(options['partitions'], storages),
                       'clients': min(options['clients'], 2),
                       'amounts': AMOUNTS._replace(fill_rows=rnd.choice([7, 30, AMOUNTS.fill_rows]))}
-
-
-class BypassOracles:
-    """The oracles that only watch.  Every run with sick machines has them."""
-
-    def __init__(self, sim: Any, rebuilds: Rebuilds | None) -> None:
-        self.watch = BypassWatch(sim)
-        self.missing_copies = MissingCopies(sim)
-        self.watch.observers += [self.missing_copies, PlannedWork(sim)]
-        if rebuilds is not None:
-            rebuilds.once_bypassed = self.missing_copies.once_bypassed
 
 
 class Plot:
     """`play` takes the place of the random strikes of `sickness`.  `faults` go on beside it."""
 
     def __init__(self, kind: str, sim: Any, rnd: Random, sickness: Sickness,
-                 oracles: BypassOracles, workers: Any, faults: Any) -> None:
+                 missing_copies: MissingCopies, workers: Any, faults: Any) -> None:
         self.kind = kind
         self._sim, self._world, self._rnd = sim, sim.world, rnd
-        self._sickness, self._oracles = sickness, oracles
+        self._sickness, self._missing_copies = sickness, missing_copies
         self._workers, self._faults = workers, faults
         self._commands = Commands(sim)
-        self._set_aside = SetAside(sim)
-        self.failure = SecondFailure(sim, rnd, self._set_aside, self._commands)
+        self.loss: LostDisk | None = None       # once its victim is chosen
         self._sick = ''                 # id of the storage
         self._last_event = 0
-        if kind == 'loss':
-            oracles.watch.observers.append(self._set_aside)
-
-    @property
-    def loses_a_machine(self) -> bool:
-        return bool(self.failure.victim)
 
     def play(self) -> None:
-        """Return after the cure, or at the moment for `lose_machine`."""
+        """Return after the cure, or at the moment for `lose_disk`."""
         self._world.counts['plots: ' + self.kind] += 1
         self._last_event = self._world.scheduler.count + EVENTS
         if self._warm_up():
-            {'loss': self._approach_loss, 'relapse': self._relapse, 'work': self._announce_work,
+            {'loss': self._approach_loss, 'relapse': self._relapse,
              'stop': self._stop_a_storage}[self.kind]()
-        if not self.loses_a_machine:
+        if self.loss is None:
             self._sickness.cure()
 
     def _wait(self, seconds: float, condition: Callable[[], object] = bool) -> bool:
@@ -115,9 +96,8 @@ class Plot:
         self._sick = self._rnd.choice(self._world.in_force.storages())
         return True
 
-    @property
-    def _sick_machine(self) -> Any:
-        return storage_machines(self._sim)[self._sick]
+    def _machine(self, id: str) -> Any:
+        return self._sim.storage_machines()[id]
 
     def _is_bypassed(self) -> bool:
         primary = self._sim.primary()
@@ -127,14 +107,11 @@ class Plot:
         """Return one that shares a partition with the sick storage, if there is one."""
         table = self._world.in_force
         partners = {id for partition in table.rows_of(self._sick) for id in table.rows[partition]}
-        ids = partners - {self._sick} or set(storage_machines(self._sim)) - {self._sick}
+        ids = partners - {self._sick} or set(self._sim.storage_machines()) - {self._sick}
         return str(self._rnd.choice(sorted(ids)))
 
-    def _fall_sick(self) -> None:
-        self._sickness.afflict(self._sick_machine.name)
-
     def _await_bypass(self) -> bool:
-        self._fall_sick()
+        self._sickness.afflict(self._machine(self._sick).name)
         if not self._wait(VERDICT, self._is_bypassed):
             return False
         self._world.counts['plots with a bypass: ' + self.kind] += 1
@@ -149,102 +126,102 @@ class Plot:
 
     # -- loss -----------------------------------------------------------------------------------
     def _approach_loss(self) -> None:
-        if not self._await_bypass():
+        rnd = self._rnd
+        if rnd.random() < .5:
+            self._take_away(self._sick)
+        elif not self._await_bypass():
             return
-        moment = self._rnd.choice(['first instants', 'bypass', 'bypass', 'catch-up'])
-        if moment == 'first instants':
-            self._wait(self._rnd.choice([.001, .02, .5]) * self._rnd.random())
-        elif moment == 'bypass':
-            self._meddle()
-            self._wait(self._rnd.uniform(0, 10))
-        else:
-            self._wait(self._rnd.uniform(0, 8))
-            self._approach_catch_up()
-        if self._poll(10, lambda: self.failure.choose_victim(self._workers.ready_tid)):
-            self._world.counts['second failures in: ' + moment] += 1
-
-    def _approach_catch_up(self) -> None:
-        if self._rnd.random() < .5:
-            # The storage is still sick, so its catch-up takes a while.
-            self._commands.give(SetBypassSlow(False))
-            self._wait(self._rnd.choice([.01, 1, 3]) * self._rnd.random())
-            return
-        self._sickness.cure()
-        self._wait(2 * VERDICT, lambda: self._sim.running() and not self._is_bypassed())
-        # The copy is only seconds behind, so its catch-up takes few events.
-        last = self._world.scheduler.count + self._rnd.randrange(CATCH_UP)
-        self._wait(1, lambda: self._world.scheduler.count >= last)
-
-    def _meddle(self) -> None:
-        """In some runs, change the primary or the table during the bypass."""
-        self._wait(self._rnd.uniform(0, 5))
-        chance = self._rnd.random()
-        if chance < .2:
+        self._wait(rnd.choice([.02, 1, 8]) * rnd.random())
+        if rnd.random() < .2 and not self._sim.policies.rebuild_after:
+            self._commands.give(Tweak((rnd.choice([self._sick, self._other_storage()]),), False))
+        second = self._other_storage()
+        self._workers.think = rnd.choice([.05, .3])
+        self._await_packet(rnd.choice(MOMENTS))
+        self._take_away(second)
+        if rnd.random() < .3:
+            self._wait(rnd.choice([0, .01, 1]) * rnd.random())
             self._fail_over()
-        elif chance < .4 and not self._sim.policies.rebuild_after:
-            leaving = self._rnd.choice([self._sick, self._other_storage()])
-            if self._commands.give(Tweak((leaving,), False)) is None:
-                self._world.counts['tweaks during a bypass'] += 1
+        self._workers.think = 1.0
+        if self._wait(10, self._is_at_floor):
+            self._world.counts['plots at the floor'] += 1
+        self._wait(rnd.choice([0, .1, 3, 12]) * rnd.random())
+        self.loss = LostDisk(self._sim, rnd, self._commands, self._choose_victim(second))
 
-    def lose_machine(self) -> bool:
-        """Strike, once all other faults have ended.  Return whether the run can continue."""
-        self.failure.strike()
+    def _take_away(self, id: str) -> None:
+        """It returns when the faults end."""
+        machine = self._machine(id)
+        self._world.counts['fault: absence in a plot'] += 1
+        self._world.kill(machine.name, 'it stays away', silently=self._rnd.random() < .3)
+        machine.detained = True
+
+    def _await_packet(self, kind: type) -> None:
+        counts = self._world.counts
+        seen: list[Any] = []
+
+        def watch(sender: Any, receiver: Any, packet: Any, request_id: int) -> None:
+            if type(packet) is kind:
+                seen.append(packet)
+        self._world.packet_oracles.append(watch)
+        if self._wait(5, lambda: seen):
+            counts['second failures at ' + kind.__qualname__] += 1
+        self._world.packet_oracles.remove(watch)
+
+    def _is_at_floor(self) -> bool:
+        return any(len(ids) == 1 for ids in self._world.in_force.readable)
+
+    def _choose_victim(self, second: str) -> str:
+        """Most often, return a storage that has the only readable copy of a partition."""
+        table = self._world.in_force
+        last = [ids[0] for ids in table.readable if len(ids) == 1]
+        if last and self._rnd.random() < .7:
+            return str(self._rnd.choice(last))
+        return str(self._rnd.choice([second, *table.storages()]))
+
+    def lose_disk(self, loss: LostDisk) -> None:
+        """Strike, once all other faults have ended: the absent storages are just starting."""
+        self._last_event = self._world.scheduler.count + self._rnd.choice(
+            [0, self._rnd.randrange(CATCH_UP)])
+        self._wait(5)
+        loss.strike()
         self._world.run_for(self._rnd.choice([0, 1, 6]))
         self._sickness.cure()
-        return self.failure.recover()
+        loss.recover()
 
     # -- relapse --------------------------------------------------------------------------------
     def _relapse(self) -> None:
-        self._oracles.missing_copies.relapsing = self._sick
-        self._sickness.relapse(self._sick_machine.name, self._rnd.choice([.5, 2]))
+        self._missing_copies.relapsing = self._sick
+        self._sickness.relapse(self._machine(self._sick).name, self._rnd.choice([.5, 2]))
         for _ in range(self._rnd.choice([0, 0, 1, 2])):
             self._world.scheduler.after(self._rnd.uniform(5, RELAPSES - 20), self._fail_over)
         self._world.run_for(RELAPSES, lambda: bool(self._world.violations))
-        self._oracles.missing_copies.relapsing = None
+        self._missing_copies.relapsing = None
 
-    # -- planned work ---------------------------------------------------------------------------
-    def _announce_work(self) -> None:
-        is_first = self._rnd.random() < .5
-        if not is_first:
-            if not self._await_bypass():
-                return
-            self._wait(self._rnd.uniform(0, 5))
-        id = self._other_storage()
-        # Otherwise a drain is over before any verdict, or the rebuilds' oracle blames the policy.
-        may_drain = not is_first and not self._sim.policies.rebuild_after
-        begin: object
-        end: object
-        if may_drain and self._rnd.random() < .5:
-            begin = Retire((id,), cancel=False, drained=True)
-            end = Retire((id,), cancel=True)
-        else:
-            begin = SetMaintenance(id, 60)
-            end = SetMaintenance(id, 0)
-        failure = self._commands.give(begin)
-        if is_first and failure is None:
-            self._world.counts['sickness during planned work'] += 1
-            self._fall_sick()
-        self._wait(20 if is_first else 10)
-        self._sickness.cure()
-        self._faults.end()
-        self._commands.insist(end)
-
+    # -- stop -----------------------------------------------------------------------------------
     def _stop_a_storage(self) -> None:
         if not self._await_bypass():
             return
-        self._faults.end()              # they would excuse a site that is down
+        self._faults.end()              # they would excuse a failed commit
         self._wait(self._rnd.uniform(0, 8))
         if not self._poll(10, self._is_only_problem):
             return
-        chance = self._rnd.random()
-        if chance < .25:
-            stop_bypassed_storage(self._sim, self._sick_machine)
-            return
-        can_catch_up = chance < .8
-        if can_catch_up:
+        calm, self._workers.calm = self._workers.calm, Calm(self._world)
+        self._workers.calm.begin()      # it reports each failure, and nobody asks it about delays
+        self._wait(1)
+        machine = self._machine(self._rnd.choice([self._sick, *[self._other_storage()] * 3]))
+        machine.detained = True
+        machine.process.stop()
+        self._world.counts['stops during a bypass'] += 1
+        is_cured = self._rnd.random() < .5
+        if is_cured:
             self._sickness.cure()
-        machine = storage_machines(self._sim)[self._other_storage()]
-        stop_other_storage(self._sim, machine, can_catch_up)
+        self._world.run_for(GOING_ON)
+        if is_cured and (self._is_at_floor() or not self._sim.running()):
+            self._world.violation('commits still wait %.0f s after the stop of %s, although the'
+                                  ' bypassed storage is cured' % (GOING_ON, machine.name))
+        machine.detained = False
+        self._world.start(machine.name)
+        self._wait(WAIT_TIMEOUT)
+        self._workers.calm = calm
 
     def _is_only_problem(self) -> bool:
         """Return whether the sick storage is bypassed, and all else is as it should be."""

@@ -2,7 +2,7 @@
 
     boot        without faults, or with them from the beginning
     disturb     workloads run while things go wrong: nothing false may ever be said
-    lose        in some seeds with a bypass, another machine is lost forever
+    lose        in some seeds that have reached the floor, one disk is lost forever
     heal        no faults any more: within bounded time every client commits again
     recover     in some seeds machines were slow, and may be bypassed: they return
     fill        all cells are up to date, and those that were only kept for that are gone
@@ -85,7 +85,7 @@ class Run(Scenario):
         try:
             self._boot()
             self._disturb()
-            self._lose_a_machine()
+            self._lose_a_disk()
             self._heal()
             self._recover()
             self._fill()
@@ -201,13 +201,10 @@ class Run(Scenario):
             self.workers.hang = self.workers.hang and not self.workers.hang_voted
         self._check()
 
-    def _lose_a_machine(self):
-        if self.plot is None or not self.plot.loses_a_machine:
-            return
-        runs = self.plot.lose_machine()
-        self._check()
-        if not runs:
-            raise Failed                # the loss was excused, and nothing is left to judge
+    def _lose_a_disk(self):
+        if self.plot is not None and self.plot.loss is not None:
+            self.plot.lose_disk(self.plot.loss)
+            self._check()
 
     def _heal(self):
         """Everybody commits again.  A client may lose every race for the same few objects: if it
@@ -450,8 +447,9 @@ class Run(Scenario):
             self.past = self.sim.past()
         except BrokenData as error:
             self._check(['a readable copy is corrupt in the end: %s' % error])
-        if self.plot is not None:
-            self.plot.failure.widen_cuts(self.past)
+        if self.plot is not None and self.plot.loss is not None:
+            self._check(self.plot.loss.complaints())    # an answer may have been on its way
+            self.plot.loss.widen_cuts(self.past)
         self._check(oracles.judge(self.sim.history, self.past, self.workers.workloads))
         if self.collecting is not None:
             self._check(self.collecting.complaints(self.past))

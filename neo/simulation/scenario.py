@@ -9,7 +9,8 @@ from ..protocol.versions import FINALIZED
 from .ambush import Ambush
 from .calm import Calm
 from .checks import Checks, check_continuously
-from .choices import choose_cluster, choose_contested, choose_readers, choose_run
+from .choices import (choose_cluster, choose_contested, choose_readers, choose_run,
+                      with_three_copies)
 from .collect_every import choose_workers
 from .collecting import Collecting
 from .damage import Damage
@@ -17,10 +18,11 @@ from .disk import SqliteDisk
 from .faults import Faults
 from .losses import Losses
 from .master_changes import MasterChanges, is_chosen
+from .missing_copies import MissingCopies
 from .old_disk import OldDisk
 from .operator import Operator
 from .packs import Packer
-from .plots import NO_PLOT, REBUILD_AFTER, BypassOracles, Plot, choose_plot, cluster_for_plot
+from .plots import NO_PLOT, REBUILD_AFTER, Plot, choose_plot, cluster_for_plot
 from .retention import Retention, choose_retention
 from .rebuilds import Rebuilds
 from .saved_caches import SavedCaches
@@ -43,9 +45,10 @@ REFERENCES = .5                 # of those in which copies are compared
 REBUILDING = .4                 # of those with replicas
 MOVING = .5                     # of those in which disks are damaged, if nothing else is in the way
 OFTEN, SELDOM = .5, 3.0         # seconds between two orders then, on average, and afterwards
-JOBS = {'loss': .8, 'relapse': .2, 'work': .3, 'stop': .4}      # of each plot have automatic packs
+JOBS = {'loss': .8, 'relapse': .2, 'stop': .4}  # of each plot have automatic packs
 RETRYING = .6                   # of those without planted bugs
 AIMED = .25                     # of all seeds
+THREE_COPIES = .3               # of all seeds, beside those that have them by chance
 UPGRADED = .2                   # of all seeds
 FINALIZING = .7                 # of those; the others may stay mixed to the end
 FINALIZED_SHARE = .5            # of the seeds that are not upgraded
@@ -73,13 +76,12 @@ class Scenario:
             aimed = chosen
         if aimed:
             options = choose_contested(aim)
-        if sick:
-            options['storages'] = max(options['storages'], 3)
-            options['replicas'] = max(options['replicas'], 1)
+        if sick or not overrides and Random('copies %s' % seed).random() < THREE_COPIES:
+            options = with_three_copies(options)
         plot = (plot or choose_plot(seed)) if sick and faults and not aimed else NO_PLOT
         plotting = Random('plot %s' % seed)
         if plot != NO_PLOT:
-            options = cluster_for_plot(options, plotting)
+            options = cluster_for_plot(plot, options, plotting)
         options |= {'run': choose_run(seed)} | overrides
 
         def maybe(chance: float) -> bool:
@@ -182,7 +184,7 @@ class Scenario:
         self.workers.think = max(self.workers.think, 2.0)
         self.workers.threads = 1
         self.faults.pause = rnd.choice([3, 10, 30])
-        BypassOracles(self.sim, self.rebuilds)
+        MissingCopies(self.sim, self.rebuilds)
         return Sickness(self.sim, rnd)
 
     def _prepare_plot(self, kind: str, rnd: Random) -> None:
@@ -207,8 +209,8 @@ class Scenario:
         self.workers.hang = False
         self._choose_jobs(kind, rnd)
         self.sickness = Sickness(sim, Random('sickness %s' % self.seed))
-        oracles = BypassOracles(sim, self.rebuilds)
-        self.plot = Plot(kind, sim, rnd, self.sickness, oracles, self.workers, self.faults)
+        missing_copies = MissingCopies(sim, self.rebuilds)
+        self.plot = Plot(kind, sim, rnd, self.sickness, missing_copies, self.workers, self.faults)
         sim.on_application = self.workers.give
 
     def _choose_jobs(self, kind: str, rnd: Random) -> None:

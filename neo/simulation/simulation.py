@@ -15,6 +15,7 @@ from ..storage.readers.reader import Reader
 from . import oracles, pruning
 from .application import Application, Work
 from .disk import Disk
+from .floor import FloorOracle
 from .history import History
 from .past import read_past
 from .readers import Readers
@@ -89,6 +90,7 @@ class Simulation:
         self.storage_names = ['S%d%s' % (i + 1, site) for i in range(storages)]
         self.world = World(seed, show, beside and beside.world)
         self.history = History()
+        self.floor = FloorOracle(self.world)
         self.world.on_start = self._started
         self.world.on_death = self._died
         self.applications = {}          # machine name -> the present Application
@@ -324,6 +326,11 @@ class Simulation:
     def judge(self, workloads=()):
         """Everything that is not as it should be, when nothing goes on."""
         return self.world.violations + list(oracles.judge(self.history, self.past(), workloads))
+
+    def storage_machines(self):
+        """Return the Machines by the id on their disks, which need not match their names."""
+        machines = [self.world.machines[name] for name in self.storage_names]
+        return {machine.disk.id(): machine for machine in machines}
 
     def engines(self):
         """The engines, by storage id."""

@@ -39,8 +39,11 @@ class TwoSites:
         sites: list[Site] = []
         for name in 'ab':
             storages, masters = rnd.randint(1, 3), rnd.choice([1, 1, 3])
+            replicas = rnd.randrange(min(2, storages))
+            if storages == 3 and replicas and not shape:
+                replicas = Random('copies %s%s' % (seed, name)).choice([1, 2, 2, 2])
             sim = Simulation('%s%s' % (seed, name), **{
-                'storages': storages, 'replicas': rnd.randrange(min(2, storages)),
+                'storages': storages, 'replicas': replicas,
                 'partitions': rnd.randint(1, 5), 'masters': masters, 'show': show,
                 'stateful': ['M%d%s' % (i + 1, name) for i in range(masters)] * (masters > 1),
                 'amounts': AMOUNTS._replace(chunk_rows=rnd.choice([3, 20, 2000])),

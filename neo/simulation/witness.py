@@ -33,7 +33,7 @@ def closes(process, error):
 
 
 def refuses(process, error):
-    """No storage keeps clients from writing while others have all that it has, and space."""
+    """No storage keeps clients from writing while enough others have its data, and space."""
     node, world = process.node, process.world
     if error.error == ErrorCode.FULL and node.kind == NodeKind.STORAGE and node.master is not None:
         others = {machine.process.node.id for machine in world.machines.values()
@@ -41,7 +41,8 @@ def refuses(process, error):
                   and machine.process is not process and not machine.disk.full}
         # The refusal is sent at the end of a turn, which may have brought another table after it.
         before = process.table_before_turn or node.table
-        if not any(map(others.isdisjoint, [*before.readable, *node.table.readable])):
+        if all(len(others.intersection(ids)) >= (2 if table.replicas >= 2 else 1)
+               for table in (before, node.table) for ids in table.readable):
             world.violation('%s is full, and clients do not go on without it: %s' % (
                 process.label, node.table))
 

@@ -5,6 +5,9 @@ from neo.client.load.request import Request
 from neo.cluster.ids import first_ttid
 from neo.cluster.nodes.events import Send
 from neo.cluster.nodes.node import handles
+from neo.cluster.notes.declared import LIFTED_FLOOR
+from neo.cluster.table.floor import note_of
+from neo.master.floor import FloorKeeper
 from neo.master.node import Master
 from neo.master.serving.checks.checking import Checking
 from neo.master.serving.commit import handlers as commit_handlers
@@ -693,7 +696,43 @@ class WithdrawsLate(Storage):
             Publisher.update(self.readers)
 
 
+# -- the floor -----------------------------------------------------------------------------------
+class NoFloor(FloorKeeper):
+
+    def table_committed(self):
+        pass
+
+
+class FloorOfOneTerm(FloorKeeper):
+    """A recovery lifts it, as a forced start does."""
+
+    def table_committed(self):
+        table = self._tables.in_force
+        if self._node.phase != ClusterState.RUNNING:
+            self._notes.put(LIFTED_FLOOR, *note_of(table, range(table.partitions)))
+        super().table_committed()
+
+
+def with_floor(keeper):
+    class WrongMaster(Master):
+
+        def __init__(self, *args, **options):
+            super().__init__(*args, **options)
+            self.floor.__class__ = keeper
+    return WrongMaster
+
+
+class MasterThatTrustsALock(Master):
+
+    def serve(self, *args):
+        super().serve(*args)
+        self.serving._is_on_one_disk = lambda transaction: False
+
+
 PLANTS = {
+    'there is no floor': {'master': with_floor(NoFloor)},
+    'a recovery lifts the floor': {'master': with_floor(FloorOfOneTerm)},
+    'told although the second copy was lost during the lock': {'master': MasterThatTrustsALock},
     'a reader is asked above the last tid': {'request': AnySnapshot},
     'read-ahead is kept across a truncation': {'request': AnyTerm},
     'read-ahead is kept beyond the known changes': {'request': BeyondTheChanges},
@@ -767,6 +806,10 @@ AIMED = {
     'half of the voters elect', 'settled before others are out of date',
     'a deposed primary commits', 'a late store of a gone client is taken',
     'a table on its way is ignored'}
+
+# Those that only the oracle of the floor finds, in the plot that leads there.
+AT_THE_FLOOR = {'there is no floor', 'a recovery lifts the floor',
+                'told although the second copy was lost during the lock'}
 
 # Those whose effect the next change of the primary removes, so that only the last faults count.
 BRIEF = {'a late store of a gone client is taken'}

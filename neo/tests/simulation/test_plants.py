@@ -8,11 +8,13 @@ import pytest
 from neo.simulation.run import Run
 
 from . import plants
-from .plants import AIMED, BRIEF, LIKELY, OLD_SNAPSHOTS, PLANTS, PRUNED, TRUNCATED
+from .plants import AIMED, AT_THE_FLOOR, BRIEF, LIKELY, OLD_SNAPSHOTS, PLANTS, PRUNED, TRUNCATED
 
 
 def run_with(bug: str, seed: int) -> Run:
     """Return a run under the conditions in which this bug shows most often."""
+    if bug in AT_THE_FLOOR:
+        return Run(seed, nodes=PLANTS[bug], aimed=False, sick=True, plot='loss')
     if bug in OLD_SNAPSHOTS:
         run = Run(seed, nodes=PLANTS[bug], aimed=False, clients=4)
         run.sim.use_readers([], changes=1)
@@ -30,6 +32,7 @@ def test_a_planted_bug_is_found(bug):
         if violations:
             # An oracle has found it, and not the interpreter.
             assert not re.search(r'\b(Type|Attribute|Name)Error: ', '\n'.join(violations))
+            assert bug not in AT_THE_FLOOR or 'on fewer than two disks' in violations[0]
             if seed != likely:
                 warnings.warn('update LIKELY in plants.py: %r: %d,' % (bug, seed), stacklevel=1)
             return
