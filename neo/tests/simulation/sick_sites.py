@@ -20,7 +20,7 @@ class Site:
 
     def __init__(self, masters: int = 3, **options: Any) -> None:
         self.lines: list[str] = []
-        options = dict(storages=3, replicas=1, partitions=3, clients=2) | options
+        options = dict(storages=3, replicas=2, partitions=3, clients=2) | options
         sim: Any = Simulation(masters=masters, stateful=('M1', 'M2', 'M3'), **options)
         self.sim = sim
         sim.world.logged = lambda process, level, text: self.lines.append(text)
@@ -30,12 +30,14 @@ class Site:
         self.sickness = Sickness(sim, Random(sim.seed))
         self.neoctl = Neoctl(sim)
         self.commits: list[float] = []      # when each ended
+        self.errors: list[Exception] = []   # of those that failed
         self.done = 0                       # transactions of `attempt`
         self._is_loaded = False
 
     def start(self, is_loaded: bool = True) -> 'Site':
         self.sim.start()
         self.sim.wait(self.sim.commit('C1', **{'o%d' % oid: 0 for oid in range(6)}))
+        self.sim.run_for(.1)                # until C2 has heard of that
         self._is_loaded = is_loaded
         for number, client in enumerate(('C1', 'C2')):
             self.sim.do(client, self._load(client, range(3 * number, 3 * number + 3)))
@@ -50,6 +52,8 @@ class Site:
                 yield .02
             if outcome.error is None:
                 self.commits.append(self.sim.world.now)
+            else:
+                self.errors.append(outcome.error)
             yield max(0.0, began + PACE - self.sim.world.now)
 
     def attempt(self, work: Any) -> Iterator[Any]:

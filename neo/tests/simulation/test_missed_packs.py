@@ -2,7 +2,7 @@
 import pytest
 
 from neo.protocol.limits import AMOUNTS
-from neo.protocol.packets import Truncate
+from neo.protocol.packets import SetReplicas, Truncate
 from neo.protocol.types import MAX_ID
 from neo.simulation.simulation import Simulation
 
@@ -91,6 +91,7 @@ def test_a_record_that_the_source_has_lost_or_has_corrupt_is_kept():
 
 def test_a_source_that_missed_the_pack_too_has_inherited_the_tombstones():
     sim = cluster(storages=3, replicas=2)
+    Neoctl(sim).ask(SetReplicas(1))     # the three copies stay, without a floor
     sim.kill('S3')
     sim.run_for(2)
     sim.kill('S2')

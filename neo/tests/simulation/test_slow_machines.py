@@ -1,5 +1,4 @@
 """Slow and flapping machines: what is reported, when one is bypassed, and when it returns."""
-import re
 from collections.abc import Callable
 from typing import Any
 
@@ -57,22 +56,22 @@ def test_a_bypassed_storage_stays_close_behind_and_counts_as_absent() -> None:
     site = bypassing()
     tid = site.sim.primary().serving.transactions.last_told
     site.sim.run_for(10)
-    assert min(site.sim.world.node('S2').cells.positions().values()) >= tid
+    assert min(site.sim.world.node('S2').cells.complete.values()) >= tid
     assert 'U' not in site.sim.primary().tables.in_force.letters('S2')
-    assert re.search(r'It is \d s behind', site.check())
     description = site.describe()
     assert summary.may_lose(description) == {'storages': 0, 'machines': 0}
-    assert 'only readable copy' in why_not_stop(description, 'S3')
+    assert 'would wait for a second copy' in why_not_stop(description, 'S3')
     assert why_not_stop(description, 'S2') is None
     assert not site.sim.primary().serving.replication.is_advancing()    # or no pack would start
 
 
 @pytest.mark.release
-def test_the_cluster_waits_if_the_remaining_copy_fails() -> None:
+def test_a_bypassed_storage_returns_at_once_if_another_copy_fails() -> None:
     site = bypassing()
     site.sim.kill('S3')
-    site.sim.run_for(1)
-    assert site.rate() == 0 and site.check().startswith('CRITICAL')
+    assert site.sim.run_for(10, lambda: 'S2' in site.sim.world.in_force.readers())
+    assert site.rate(30) > 0 and not site.errors
+    assert 'not bypassed, because other copies are missing' in site.check()
     site.sim.restart('S3')
     site.recovers()
 
@@ -119,23 +118,11 @@ def test_the_policy_ends_a_bypass_and_survives_a_crash_of_all_nodes() -> None:
 
 
 @pytest.mark.release
-def test_a_bypass_ends_when_its_copies_are_needed() -> None:
-    site = bypassing(storages=4, partitions=2)
-    table = site.sim.primary().tables.in_force
-    other = next(id for id in table.storages() if all(
-        'S2' not in table.rows[partition] for partition in table.rows_of(id)))
-    site.sim.kill(other)
-    assert site.sim.run_for(20, lambda: 'S2' in site.sim.primary().tables.in_force.readers())
-    site.sim.run_for(30)
-    assert 'not bypassed, because other copies are missing' in site.check()
-
-
-@pytest.mark.release
 def test_rebuild_after_replaces_the_copies_of_a_bypassed_storage() -> None:
-    site = bypassing()
+    site = bypassing(storages=4, partitions=4)
     site.neoctl.ask(SetPolicy('rebuild-after', 20))
     status = summary.policies(site.describe())['rebuild-after']['status']
-    assert status.startswith('S2 has been bypassed for 10 s; 2 partitions will be rebuilt')
+    assert status.startswith('S2 has been bypassed for 10 s; 3 partitions will be rebuilt')
     assert site.rate(40) > .95
     assert summary.may_lose(site.describe())['storages'] == 1 and site.bypassed() == {'S2'}
     site.recovers(90)
@@ -158,10 +145,17 @@ def test_nobody_is_bypassed_if_all_disks_are_slow() -> None:
 
 @pytest.mark.release
 def test_two_slow_machines_are_only_named() -> None:
-    site = Site(storages=5, partitions=5, replicas=2).start()
+    site = Site(storages=5, partitions=5, replicas=3).start()
     site.sickness.slow_disk('S2', 2)
     site.sickness.slow_disk('S3', 2)
     stays_in_use(site, 'because several machines are slow')
+
+
+def test_with_two_copies_a_slow_machine_is_named_and_waited_for() -> None:
+    site = Site(replicas=1).start()
+    site.sickness.slow_disk('S2', .5)
+    stays_in_use(site, 'because fewer than two other storages have its data', 20)
+    assert letters(site.sim) == {'U', '.'}
 
 
 def test_a_single_machine_is_named_even_if_it_seldom_commits() -> None:
@@ -169,13 +163,13 @@ def test_a_single_machine_is_named_even_if_it_seldom_commits() -> None:
     site.sickness.slow_disk('S1', 2)
     site.sim.wait(site.sim.commit('C1', o0=1))
     for _ in range(6):
-        stays_in_use(site, 'because no other storage has all its data', 20)
+        stays_in_use(site, 'because fewer than two other storages have its data', 20)
     site.recovers(30)
 
 
 @pytest.mark.release
 def test_the_remaining_voters_must_keep_a_quorum() -> None:
-    site = Site(storages=2).start()
+    site = Site().start()
     site.sim.kill('M3')
     site.sickness.stutter('M2')
     site.sickness.stutter('S2')
@@ -289,6 +283,15 @@ def test_one_long_pause_is_no_sickness(seconds: float) -> None:
     stays_in_use(site, 'OK', 5)
 
 
+def test_short_stalls_that_keep_returning_are_named_lastingly_and_bypassed() -> None:
+    site = Site().start()
+    site.sickness.flap(M2, down=2.5, up=7.5)
+    site.sim.run_for(30)
+    for _ in range(10):
+        assert 'S2: slow on m2' in site.check() and site.rate(3) > .9
+    site.recovers()
+
+
 # -- the primary --------------------------------------------------------------------------------
 def test_a_primary_that_swaps_hands_over_and_is_still_named() -> None:
     site = Site().start()
@@ -308,6 +311,17 @@ def test_a_primary_that_loses_packets_hands_over_and_its_storage_is_bypassed() -
     assert site.sim.primary().id != 'M1' and site.rate(30) > .95
     assert len(site.logged('bypassing')) == 1 and site.bypassed() == {'S1'}
     site.recovers()
+
+
+@pytest.mark.release
+def test_applications_that_cannot_reach_the_successor_get_another_primary() -> None:
+    site = Site().start()
+    for client in 'C1', 'C2':
+        site.sim.world.network.cut('M2', client)
+    site.sickness.stutter('M1')
+    site.sim.run_for(70)
+    assert 'slow: handing over to M2' in site.logged('handing over')[0]
+    assert site.sim.primary().id != 'M2' and site.rate() > 0
 
 
 @pytest.mark.release

@@ -46,6 +46,14 @@ def test_the_site_survives_an_orderly_stop_of_the_primarys_machine() -> None:
     assert site.rate(20) > 0
 
 
+def test_commits_do_not_wait_for_a_storage_that_is_out_of_date() -> None:
+    site = Site().start()
+    site.neoctl.ask(SetBypassSlow(False))
+    site.sickness.slow_disk('S2', 7)
+    site.sim.run_for(30)
+    assert site.rate(60) > .85
+
+
 def test_a_slow_disk_replaces_a_lost_storage_under_load() -> None:
     site = Site(storages=4, autostart=3, partitions=4)
     sim = site.sim
