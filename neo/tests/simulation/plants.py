@@ -826,6 +826,7 @@ PRUNED = {'a transaction with a record is pruned'}
 # Seeds that have found those for which it takes many: they are tried first.  When the code changes,
 # it may take longer again: test_plants.py then names the new seed in a warning.
 LIKELY = {
+    'a recovery lifts the floor': 2,
     'a saved cache is used as it is': 6,
     'filled from the highest tid': 2,
     'no base is compared': 2,

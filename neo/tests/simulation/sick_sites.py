@@ -21,7 +21,7 @@ class Site:
     def __init__(self, masters: int = 3, **options: Any) -> None:
         self.lines: list[str] = []
         options = dict(storages=3, replicas=2, partitions=3, clients=2) | options
-        sim: Any = Simulation(masters=masters, stateful=('M1', 'M2', 'M3'), **options)
+        sim: Any = Simulation(masters=masters, stateful=('M1', 'M2', 'M3', 'M4'), **options)
         self.sim = sim
         sim.world.logged = lambda process, level, text: self.lines.append(text)
         sim.verifies_addresses = sim.measures_delays = True

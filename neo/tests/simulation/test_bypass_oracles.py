@@ -58,8 +58,8 @@ class MasterThatBypassesAtTheFloor(Master):
 
 
 @pytest.mark.parametrize('plot, likely, count', [
-    ('loss', 1, 'lost disks: forced start'),
-    ('stop', 1, 'stops during a bypass'),
+    ('loss', 8100001, 'lost disks: forced start'),
+    ('stop', 8100003, 'stops during a bypass'),
     pytest.param('relapse', 1, 'rebuilds for a relapsing storage', marks=pytest.mark.release),
 ])
 def test_a_plot_reaches_its_check(plot: str, likely: int, count: str) -> None:
@@ -73,7 +73,7 @@ def test_a_plot_reaches_its_check(plot: str, likely: int, count: str) -> None:
 PLANTS = {      # by complaint
     'are not rebuilt': ('relapse', 1, {'master': MasterThatNeverRebuilds}),
     'keeps relapsing': ('relapse', 1, {'master': MasterThatTrustsAProbation}),
-    'commits still wait': ('stop', 1, {'master': MasterThatBypassesAtTheFloor}),
+    'commits still wait': ('stop', 8100003, {'master': MasterThatBypassesAtTheFloor}),
 }
 
 

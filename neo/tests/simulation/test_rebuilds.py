@@ -159,7 +159,8 @@ def test_two_replaced_disks_of_three_are_used() -> None:
     site = Site(replicas=2, **MASTERS)
     site.swap('S1')
     site.swap('S3')
-    assert site.report()['status'].count('will take its place') == 2
+    status = site.report()['status']    # commits wait for one of them, but not for both
+    assert 'S4 is taking the place of S1' in status and 'will take its place' in status
     site.assert_is_as_before(S1='S4', S3='S5')
 
 

@@ -169,8 +169,8 @@ def test_a_single_machine_is_named_even_if_it_seldom_commits() -> None:
 
 @pytest.mark.release
 def test_the_remaining_voters_must_keep_a_quorum() -> None:
-    site = Site().start()
-    site.sim.kill('M3')
+    site = Site(masters=4).start()
+    site.sim.kill('M3', 'M4')
     site.sickness.stutter('M2')
     site.sickness.stutter('S2')
     stays_in_use(site, 'because too few healthy voters would remain')
