@@ -54,13 +54,13 @@ class MasterThatBypassesAtTheFloor(Master):
 
     def serve(self, *args: Any) -> None:
         super().serve(*args)
-        self.serving.bypass._storages.__class__ = EndlessBypass
+        self.serving.reachability._bypass._storages.__class__ = EndlessBypass
 
 
 @pytest.mark.parametrize('plot, likely, count', [
     ('loss', 8100001, 'lost disks: forced start'),
     ('stop', 8100003, 'stops during a bypass'),
-    pytest.param('relapse', 1, 'rebuilds for a relapsing storage', marks=pytest.mark.release),
+    pytest.param('relapse', 2, 'rebuilds for a relapsing storage', marks=pytest.mark.release),
 ])
 def test_a_plot_reaches_its_check(plot: str, likely: int, count: str) -> None:
     for result in play(plot, likely):
@@ -72,7 +72,7 @@ def test_a_plot_reaches_its_check(plot: str, likely: int, count: str) -> None:
 
 PLANTS = {      # by complaint
     'are not rebuilt': ('relapse', 1, {'master': MasterThatNeverRebuilds}),
-    'keeps relapsing': ('relapse', 1, {'master': MasterThatTrustsAProbation}),
+    'keeps relapsing': ('relapse', 2, {'master': MasterThatTrustsAProbation}),
     'commits still wait': ('stop', 8100003, {'master': MasterThatBypassesAtTheFloor}),
 }
 
