@@ -204,6 +204,8 @@ class Serving:
 
     def _work_before_pack(self) -> str:
         """Return what must end before an ordered pack begins, in words, or ''."""
+        if self._master.floor.below:
+            return 'a second copy'      # a forced start cannot use one that the pack has passed
         for storage in self.replication.storages():
             if self.replication.is_catching_up(storage.id):
                 return '%s to catch up' % storage.id

@@ -79,6 +79,22 @@ def test_it_is_kept_if_that_copy_has_only_heard_that_it_is_out_of_date(crashes: 
     assert values(sim, range(2)) == [2, 1]
 
 
+def test_a_pack_waits_for_the_second_copy_and_so_leaves_it_whole() -> None:
+    sim, ids = at_the_floor(3)
+    client = sim.applications['C1'].client
+
+    def pack() -> Any:
+        yield client.order_pack(client.heard)
+    outcome = sim.do('C1', pack())
+    sim.run_for(5)
+    sim.restart(ids[1])
+    assert sim.run_for(10, lambda: sim.world.node(ids[1]).cells.orders) and not outcome.done
+    sim.kill(ids[2])
+    force(sim, ids[:2])
+    assert values(sim, range(2)) == [2, 1]
+    assert sim.run_for(40, lambda: sim.world.in_force.last_pack.tid)
+
+
 def test_later_commits_to_other_partitions_are_kept() -> None:
     sim, ids = at_the_floor(6)
     other = min(set(range(PARTITIONS)) - sim.primary().floor.below)
