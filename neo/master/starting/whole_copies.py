@@ -3,8 +3,9 @@
 If the floor applies to a partition and only one of its storages is missing, each acknowledged
 commit is on a connected disk.  The copy that became out of date last has them all.
 """
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 
+from ...cluster.ids import term_of
 from ...cluster.table.floor import FLOOR, FULL, copies_needed
 from ...cluster.table.partition_table import PartitionTable
 from ...protocol.types import MAX_TID, CellState, Floor, Unfinished
@@ -21,7 +22,12 @@ class WholeCopies:
         self._states = states
         self._timeline = timeline
         self._needed = copies_needed(table, floor)
-        self._marks = {id: _last_tids(Now(table, state)) for id, state in states.items()}
+        reports = {id: Now(table, state) for id, state in states.items()}
+        self._marks = {id: _last_tids(report) for id, report in reports.items()}
+        self._dropped = {tid_of(transaction) for state in states.values()
+                         for transaction in locked_by(state).values()
+                         if any(self._has_dropped(id, transaction) for id in states)}
+        self._marks = {id: _last_tids(report, self._dropped) for id, report in reports.items()}
         self._last = last_told([expected, *self._marks.values()])
 
     def extended(self, partition: int, copies: dict[str, int]) -> dict[str, int]:
@@ -42,6 +48,19 @@ class WholeCopies:
         return [id for id in self._candidates(partition)
                 if copies[id] and min(copies[id], self._marks[id].get(partition, 0)) >= last]
 
+    def _has_dropped(self, id: str, transaction: Unfinished) -> bool:
+        """Return whether this storage was readable after a later recovery, without the transaction.
+        Then that was never committed, and clients may have been told so."""
+        state = self._states[id]
+        if state.in_force is None or state.history != self._timeline:
+            return False
+        if state.in_force.term <= term_of(transaction.ttid):
+            return False
+        readable = PartitionTable.unpack(state.in_force).readable
+        return any(id in readable[partition]
+                   and self._marks[id].get(partition, 0) < tid_of(transaction)
+                   for partition in transaction.rows)
+
     def _candidates(self, partition: int) -> list[str]:
         cells = self._table.rows[partition]
         missing = cells.keys() - self._states.keys()
@@ -56,7 +75,7 @@ class WholeCopies:
         storage locks in the order of tids, so it lacks no earlier transaction."""
         last = 0
         for transaction in sorted(locked_by(self._states[id]).values(), key=tid_of):
-            if not self._is_on_readable_copies(transaction):
+            if tid_of(transaction) in self._dropped or not self._is_on_readable_copies(transaction):
                 break
             last = tid_of(transaction)
         return last
@@ -67,7 +86,8 @@ class WholeCopies:
                    if id in self._marks)
 
 
-def _last_tids(storage: Now) -> Tids:
+def _last_tids(storage: Now, dropped: Collection[int] = ()) -> Tids:
     """Return the last tid of each partition that a storage knows of, locked or unlocked."""
-    locked: Iterable[Tids] = ({partition: tid} for partition, tid in storage.locked)
+    locked: Iterable[Tids] = ({partition: tid} for partition, tid in storage.locked
+                              if tid not in dropped)
     return last_told([storage.told, *locked])

@@ -95,6 +95,28 @@ def test_a_pack_waits_for_the_second_copy_and_so_leaves_it_whole() -> None:
     assert sim.run_for(40, lambda: sim.world.in_force.last_pack.tid)
 
 
+def test_a_transaction_that_a_recovery_has_dropped_does_not_come_back() -> None:
+    sim: Any = Simulation(storages=3, replicas=2, clients=2, stateful=('M1',)).start()
+    sim.wait(sim.commit('C1', o0=1))
+    sim.run_for(2)
+    finishes = sim.world.counts['Finish']
+    sim.commit('C1', o0=2)
+    sim.run_for(1, lambda: sim.world.counts['Finish'] > finishes)
+    sim.freeze('S2')
+    sim.freeze('S3')
+    sim.run_for(.1)
+    assert sim.engines()['S1'].locked()
+    sim.kill('M1', 'S1', 'S2', 'S3', 'C1')
+    sim.restart('M1', 'S2', 'S3')
+    assert values(sim, range(1)) == [1]
+    sim.kill('S2')
+    sim.run_for(2)
+    sim.kill('S3')
+    force(sim, ['S1', 'S2'])
+    sim.restart('C1')
+    assert read(sim, 'C1', 0) == 1
+
+
 def test_later_commits_to_other_partitions_are_kept() -> None:
     sim, ids = at_the_floor(6)
     other = min(set(range(PARTITIONS)) - sim.primary().floor.below)
