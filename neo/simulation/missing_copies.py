@@ -91,7 +91,9 @@ class MissingCopies:
         machines = self._sim.storage_machines()
         excluded = {*table.leaving, *[window.node for window in table.maintenance],
                     *dict(table.rebuild.replacements), *primary.announcements.bypassed}
-        return {id for id in table.storages() if id in primary.members.storages
+        usable = {id for id, peer in primary.members.storages.items()
+                  if not (peer.data.unreachable or primary.serving.reachability.bars(peer))}
+        return {id for id in table.storages() if id in usable
                 and id in machines and id not in excluded and not machines[id].disk.full}
 
     def _check(self, id: str, period: int) -> None:

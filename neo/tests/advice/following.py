@@ -22,7 +22,7 @@ from neo.runtime.ask import TIMEOUT, NoAnswer, NotReady, succeeded
 from neo.scripts.neoctl import execute
 
 from ..consenting import with_yes
-from ..master.conversation import CLUSTER, write_all
+from ..master.conversation import CLUSTER, answer_pings, write_all
 from ..script.driven import Driven, Party
 from .offline import offline
 
@@ -122,7 +122,7 @@ class Simulated(Neoctl):
 
 class Stepped(Neoctl):
     """Asks the master of a Conversation through a real admin node, which stays connected.
-    Meanwhile, those of `storages` that are connected write each table."""
+    Meanwhile, those of `storages` that are connected write each table, and answer pings."""
 
     def __init__(self, talk: Any, storages: Iterable[Any] = ()) -> None:
         self.talk, self.storages = talk, storages
@@ -157,4 +157,6 @@ class Stepped(Neoctl):
                 target.driven.now = self.talk.now
                 while source.heard:
                     target.say(*source.heard.pop(0))
-            write_all(*[storage for storage in self.storages if storage.open])
+            connected = [storage for storage in self.storages if storage.open]
+            write_all(*connected)
+            answer_pings(*connected)

@@ -116,7 +116,9 @@ def test_a_commit_that_has_not_voted_fails_in_time_and_reads_are_answered(has_do
     answers_reads(sim, 'C2')
     sim.wait(outcome, seconds=4)
     assert isinstance(outcome.error, NEOStorageError)
+    command = advised(str(outcome.error), ': see `neoctl print summary`', 'transactions.py')
     assert 'commits wait for a second copy' in str(outcome.error)
+    assert 'until S2 or S3 is up to date' in ' '.join(Simulated(sim)(*command).split())
     ends_well(sim)
     assert read(sim, 'C2', 1) == 0
 
