@@ -430,8 +430,8 @@ class Master(MasterWithServing):
     # -- tables ---------------------------------------------------------------------------------
     def table_is_in_force(self):
         """Another one than before."""
-        self.membership.table_committed()
         self.floor.table_committed()
+        self.membership.table_committed()       # which may end the term
         if self.phase not in SERVING:
             return
         if self.tables.history != self.serving.history:

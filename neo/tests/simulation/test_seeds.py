@@ -18,7 +18,7 @@ SHORT = '--aimed', '--seconds', 1       # for the tests of the command itself
 # These seeds were chosen for the variety of their scenarios.  Bulk runs are for tools/simulate.
 FEW_SEEDS = 9, 26, 41
 MORE_SEEDS = (2, 10, 13, 20, 21, 25, 27, 34, 53, 64, 72, 82, 88, 91, 96, 98, 101, 105, 151, 160,
-              168, 186, 195, 196, 337)
+              168, 186, 195, 196, 337, 8100049)
 # The optional parts of a Scenario.
 ACTIVITIES = ('backup', 'checks', 'collecting', 'damage', 'early', 'old', 'operator', 'packer',
               'real_disks', 'rebuilds', 'retention', 'upgrade')
