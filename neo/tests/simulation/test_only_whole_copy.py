@@ -281,5 +281,7 @@ def test_a_storage_that_crashed_just_after_a_commit_keeps_the_only_whole_record(
         sim.kill('M1')
         sim.restart('M1')
     sim.restart('S2')
+    sim.run_for(10)
+    sim.neoctl.compare()        # S2 need not replicate that record, so nothing else reads it
     sim.run_for(60)
     whole(sim, 'S1', 'S2')
