@@ -150,7 +150,8 @@ class Sickness:
         primary = self._sim.primary()
         if primary is None or primary.announcements.bypassed or primary.delays.asks_opinions:
             return False
-        records = primary.delays.own, *primary.delays.others.values()
+        records = [primary.delays.own, *[delays for id, delays in primary.delays.others.items()
+                                         if id not in self._world.dropped]]
         return not any(delays.stalls(primary.now) for delays in records)
 
     def _watch(self, process: Any, receiver: Any, packet: Any, request_id: int) -> None:

@@ -99,7 +99,8 @@ def puts_in_force(process, packet):
         world.on_table(node)
     if before is not None and before.key > packet.key:
         world.in_force = before         # it is deposed, and does not know
-    elif before is not None and before.key < packet.key and before.ptid >= packet.key.ptid:
+    elif before is not None and before.key < packet.key and before.ptid >= packet.key.ptid and (
+            not any(cut.kept for cut in after.cuts if cut not in before.cuts)):     # or was forced
         world.violation('%s puts %s in force, and did not know of %s' % (
             process.label, packet.key, before.key))
     elif before is not None and before.key < packet.key:
