@@ -335,10 +335,16 @@ class Tables:
             function()
 
     def _wait(self) -> None:
-        """Of several masters, another one may reach more."""
-        if self._members.fellows:
+        """Of several masters, another one may reach more.  A sole master recovers only if it
+        has lost a voter that it needs: then the start can be forced."""
+        if self._members.fellows or self._lacks_voters():
             self._node.set_timer(PENDING, self._node.now + limits.PENDING_TIME)
             self._awaited = self.pending[0]
+
+    def _lacks_voters(self) -> bool:
+        first = self.pending[0]
+        possible = {self._node.id, *self._members.storages, *first.holders}
+        return not all(agree(possible, quorum) for quorum in first.quorums)
 
     def is_late(self) -> bool:
         """The timer has come.  Is the same one still the first that is not in force?"""

@@ -117,6 +117,22 @@ def test_a_transaction_that_a_recovery_has_dropped_does_not_come_back() -> None:
     assert read(sim, 'C1', 0) == 1
 
 
+def test_a_sole_master_recovers_if_its_last_voter_is_lost_with_a_pending_table() -> None:
+    sim: Any = Simulation(storages=3, replicas=2, clients=2).start()
+    sim.wait(sim.commit('C1', o0=1))
+    for name in 'S3', 'S2':
+        sim.run_for(2)
+        sim.kill(name)
+    sim.run_for(2)
+    tables = sim.primary().tables
+    assert tables.in_force.voters() == ('S1',)
+    sim.restart('S2')
+    assert sim.run_for(10, lambda: 'S2' in tables.newest.readers())
+    sim.kill('S1')
+    force(sim, ['S2', 'S3'])
+    assert values(sim, range(1)) == [1]
+
+
 def test_later_commits_to_other_partitions_are_kept() -> None:
     sim, ids = at_the_floor(6)
     other = min(set(range(PARTITIONS)) - sim.primary().floor.below)
