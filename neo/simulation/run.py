@@ -25,11 +25,13 @@ from ..client.core.primary_requests import PackRequest
 from ..cluster.balancing.balance import settled
 from ..protocol.limits import (CONNECT_TIMEOUT, PING_INTERVAL, RECONNECT_DELAY_MAX, RETIREMENT,
                                SHUTDOWN_GRACE, STOP_GRACE)
+from ..protocol.packets import SetReplicas
 from ..protocol.versions import OLDEST
 from ..storage.engine.interface import BrokenData
 from ..storage.replication.cleanup import WAIT
 from . import oracles, pruning
 from .application import load
+from .commands import Commands
 from .old_disk import LONG_ENOUGH
 from .packs import put_back
 from .scenario import SELDOM, SLICE, Scenario
@@ -225,12 +227,21 @@ class Run(Scenario):
         if not sim.run_for(HEAL, lambda: bool(sim.world.violations) or done()):
             waiting = {a.label for a in sim.applications.values()} - set(commits - before)
             losers = {attempt.client for attempt, *_ in sim.history.conflicts[earlier_conflicts:]}
-            if waiting and waiting <= losers:
+            if self._end_hopeless_floor() or waiting and waiting <= losers:
                 with self._quiet():
                     self._require(done, HEAL, goal)
             else:
                 sim.world.violation('not within %s s: %s' % (HEAL, goal()))
         self._check()
+
+    def _end_hopeless_floor(self):
+        """If the operator has dropped all but one copy of a partition, follow the status's advice.
+        Return whether that was so."""
+        sim = self.sim
+        table = sim.world.in_force
+        if self.operator is None or not any(len(table.rows[it]) < 2 for it in sim.floor.partitions):
+            return False
+        return Commands(sim).insist(SetReplicas(0)) is None
 
     def _recover(self):
         if self.sickness is not None:
