@@ -441,7 +441,7 @@ def lock(node, peer, packet, request_id):
         raise
     txn.lock_asked = node.now
     transactions.begin_lock(txn, packet.first, packet.tid, packet.rows)
-    if txn.in_engine:
+    if txn.in_engine or node.preparing.queue:
         node.preparing.begin(txn, lambda txn: locked(node, peer, request_id, txn))
     else:
         locked(node, peer, request_id, txn)

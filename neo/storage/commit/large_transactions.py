@@ -18,8 +18,11 @@ class Preparing:
         self.queue: deque[tuple[Transaction, Callable[[Transaction], None]]] = deque()
 
     def begin(self, txn: Transaction, done: Callable[[Transaction], None]) -> None:
-        """Call `done(txn)` once it is ready to be locked: at once, if it is small."""
-        if self._transactions.prepare(txn, SLICE_FIRST):
+        """Call `done(txn)` once it is ready to be locked: at once, if it is small and the first.
+
+        Transactions are locked in the order of their tids.  After a crash, a locked one proves that
+        no earlier one is missing (replication/watermarks.py)."""
+        if not self.queue and self._transactions.prepare(txn, SLICE_FIRST):
             done(txn)
         else:
             self._node.lazily()
@@ -31,10 +34,17 @@ class Preparing:
         if self._transactions.prepare(txn, amount):
             self.queue.popleft()
             done(txn)
+            self._lock_small_ones()
         else:
             self._node.lazily()
         if not self.queue:
             self._node.no_slices(PREPARE)
+
+    def _lock_small_ones(self) -> None:
+        """Lock those that have only waited for their turn, so that they share one fsync."""
+        while self.queue and not self.queue[0][0].in_engine:
+            txn, done = self.queue.popleft()
+            done(txn)
 
     def stop(self) -> None:
         self.queue.clear()

@@ -94,7 +94,7 @@ class Transactions:
                 self._empty(txn)
             txn.become(LOCKING)
             txn.be_locked_as(first, tid, rows)
-        return list(self.kept.values())
+        return sorted(self.kept.values(), key=lambda txn: txn.tid)
 
     def _empty(self, txn):
         """What its client has stored here is not what it has told the primary: nothing of it is

@@ -497,14 +497,16 @@ def test_a_large_one_is_locked_in_slices(large):
     assert large.b.answer_to(read) is None
     assert large.b.load(COUNT + 1).error == ErrorCode.NO_OBJECT
     large.b.voted(TTID + 10, record(COUNT + 1))
-    assert type(large.m.lock(TTID + 10, 101)) is Lock.Answer   # others are served meanwhile
-    large.m.unlock(TTID + 10)
+    later = large.m.say(Lock(TTID + 10, 101, 101, ROWS))
+    assert large.m.answer_to(later) is None     # it could not be acknowledged earlier anyway
     assert large.m.lock(TTID, 100).error == ErrorCode.REFUSED       # asked for already
     assert large.slices(50) > 3
     assert type(large.m.answer_to(large.request)) is Lock.Answer
-    assert large.commits > before + 1
+    assert type(large.m.answer_to(later)) is Lock.Answer
+    assert large.commits > before
     assert large.b.answer_to(read) is None
     large.m.unlock(TTID)
+    large.m.unlock(TTID + 10)
     assert large.b.answer_to(read).tid == 100
     assert large.nothing_left()
 
