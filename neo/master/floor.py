@@ -1,15 +1,25 @@
 """The primary's part in the floor of two copies (docs/design/floor.md)."""
 import logging
+from collections.abc import Collection, Iterable
 
 from ..cluster.nodes.node import Node
-from ..cluster.notes.declared import LIFTED_FLOOR
+from ..cluster.notes.declared import EXPOSED_COMMITS, LIFTED_FLOOR, ExposedCommit
 from ..cluster.table.floor import (below_floor, floor_of, has_floor, missing_storages, note_of,
                                    waiting_partitions, waiting_text)
 from ..cluster.table.partition_table import PartitionTable
+from ..protocol.limits import NOTE_NUMBERS
 from ..protocol.types import Floor
 from .notes import Notes
 from .status import SERVING
 from .tables import Tables
+
+COMPLETE = ExposedCommit(0, 0)
+
+
+def exposed_commits(notes: Notes) -> list[ExposedCommit] | None:
+    """Return all that the second copies may lack since the floor was reached; None: unknown."""
+    records = notes.read(EXPOSED_COMMITS)
+    return records[1:] if records[:1] == [COMPLETE] else None
 
 
 class FloorKeeper:
@@ -34,6 +44,7 @@ class FloorKeeper:
             is_recovering = self._node.phase not in SERVING
             held_all = self.current is not None and self.current.holds_all
             floor = floor._replace(holds_all=bool(below) and (is_recovering or held_all))
+        self._review_exposed(table, floor, below)
         if below and not self.below:
             self._node.log('%s', waiting_text(table, floor), level=logging.WARNING)
         elif self.below and not below:
@@ -41,6 +52,28 @@ class FloorKeeper:
         self.current = floor
         self.below = below
         self.waiting = waiting_partitions(table, floor)
+
+    def _review_exposed(self, table: PartitionTable, floor: Floor | None,
+                        below: Collection[int]) -> None:
+        before = self._tables.replaced or table
+        if floor is None:
+            self._notes.put(EXPOSED_COMMITS)
+        elif not below:
+            self._notes.put(EXPOSED_COMMITS, COMPLETE)
+        elif any(before.rows[partition].keys() - table.rows[partition].keys()
+                 for partition in below):
+            self._notes.put(EXPOSED_COMMITS)    # that cell may have been the second copy
+
+    def recovered(self, kept: Iterable[tuple[ExposedCommit, Collection[int]]]) -> None:
+        """Note the transactions that a recovery has kept; each comes with its partitions."""
+        known = exposed_commits(self._notes)
+        if known is None:
+            return
+        new = [commit for commit, partitions in kept if not self.below.isdisjoint(partitions)]
+        records = [COMPLETE, *sorted({*known, *new})]
+        if len(records) * len(COMPLETE) > NOTE_NUMBERS:
+            records = []
+        self._notes.put(EXPOSED_COMMITS, *records)
 
     def prepare_replicas(self, table: PartitionTable) -> None:
         """Call this before a table with another number of replicas is sent.  The storages sync the

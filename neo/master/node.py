@@ -556,6 +556,7 @@ class Master(MasterWithServing):
     def serve(self, last_told, last_given, next_oid):
         """Every storage that is needed is ready."""
         self.conflicts.begin(self.now)
+        self.floor.recovered(self.verification.kept)
         members, tables = self.members, self.tables
         self.serving = serving = Serving(self, last_told, last_given, next_oid,
                                          commit_handlers.finish, commands.add)

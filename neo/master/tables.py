@@ -100,6 +100,7 @@ class Tables:
         # Those above it that former primaries have sent, in order.
         self.later: list[PartitionTable] = []
         self.in_force: Any = None           # `base`, if that is of the present term
+        self.replaced: PartitionTable | None = None     # by the one in force
         self.pending: list[Pending] = []    # in the order of their keys
         self.past = PastCells()             # since when cells have been what they are
         self._changed: TableChanged | None = None   # of the one in force
@@ -306,6 +307,7 @@ class Tables:
             pending = self.pending.pop(0)
             if self.in_force is not None:
                 self.past.changed(self.in_force, pending.table)
+            self.replaced = self.base
             self.base = self.in_force = pending.table
             self.later, self._changed = [], None
             self._cluster.certain = True

@@ -627,12 +627,14 @@ RowTid = Struct('RowTid', """A commit watermark: a partition, and the highest ti
 is known to have been acknowledged.""", row=Count, tid=Tid)
 Origin = Struct('Origin', """A storage replicated all or part of a partition's tids from `since` to
 `upto` from this `storage`.""", row=Count, storage=StorageId, since=Tid, upto=Tid)
+LastRead = Struct('LastRead', """A storage's copies of these `rows` were last readable in the table
+with this key (term 0: never).  They have all transactions up to `tid`, locked or unlocked.""",
+                  term=Term, ptid=Count, tid=Tid, rows=List(Count, limits.MAX_PARTITIONS))
 Copies = Struct('Copies', """What a storage holds.  A partition that is readable according to its
 committed table has everything up to `complete`; one that is catching up, up to its tid in `filled`.
 Partitions in `lacks` have no more than that, whatever their watermarks say.  Partitions that were
-found wrong have everything else up to their tid in `doubted`.  Up to its tid in `locked`, a
-partition of `filled` lacks nothing either, but has only locked the last transactions.""",
+found wrong have everything else up to their tid in `doubted`.""",
                 complete=Tid, filled=List(RowTid, limits.MAX_PARTITIONS),
                 lacks=List(Count, limits.MAX_PARTITIONS),
                 doubted=Default(List(RowTid, limits.MAX_PARTITIONS), ()),
-                locked=New(List(RowTid, limits.MAX_PARTITIONS), (), since=NEO_3_0))
+                last_read=New(List(LastRead, limits.MAX_PARTITIONS), (), since=NEO_3_0))

@@ -883,9 +883,15 @@ class Origin(NamedTuple):
     since: int
     upto: int
 
+class LastRead(NamedTuple):
+    term: int
+    ptid: int
+    tid: int
+    rows: tuple[int, ...]
+
 class Copies(NamedTuple):
     complete: int
     filled: tuple[RowTid, ...]
     lacks: tuple[int, ...]
     doubted: tuple[RowTid, ...] = ...
-    locked: tuple[RowTid, ...] = ...
+    last_read: tuple[LastRead, ...] = ...

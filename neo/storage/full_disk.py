@@ -130,7 +130,7 @@ class Space:
 
     def _describe(self) -> str:
         if self._refuses:
-            return 'disk full: writes to partitions that have no other copy are refused'
+            return 'disk full: writes to partitions that need this copy are refused'
         if self.full:
             return ('disk full: clients write to the other copies. It catches up once %s is free'
                     % size_text(limits.SPACE_BACK))

@@ -240,6 +240,7 @@ def settle(node, peer, packet, request_id):
     if transactions.kept and node.preparing.queue:
         raise Refused(ErrorCode.NOT_READY, 'unfinished transactions are already being resolved')
     node.reservations.committed([kept.ttid for kept in packet.keep])
+    node.cells.readable_until.resolve(packet.keep)
     left = transactions.settle(packet.keep, node.state.placement)
     node.tidy()
 
@@ -483,11 +484,9 @@ def unlock(node, peer, packet, request_id):
         if txn.state is not LOCKED:
             raise ProtocolError('Unlock of transaction %#x, which is not locked' % ttid)
         transactions.unlock(txn)
-        node.cells.unlocked(ttid)
         node.lazily()
         serve_clients.tell(node)
     elif transactions.unlock_settled(ttid):
-        node.cells.unlocked(ttid)
         node.lazily()
     # Else it was ended here before a crash of others: everybody is told.
     if node.parked:

@@ -328,6 +328,16 @@ class LiftedFloor(NamedTuple):
     partitions: Rest            # a bitmap
 
 
+class ExposedCommit(NamedTuple):
+    """A transaction that a recovery at the floor has kept, perhaps on one disk."""
+    tid: int                    # its first one
+    previous: int               # the tid of the transaction before it
+
+
+EXPOSED_COMMITS = _declare(     # a first record of zeros says that the list is complete
+    'exposed commits', ExposedCommit, LAZY,
+    if_lost='If the last readable copy is lost too, a forced start may remove commits that other'
+            ' partitions have had since.')
 LIFTED_FLOOR = _declare(
     'lifted floor', LiftedFloor, WITH_TABLE,
     if_lost='Commits wait for a second copy, even if their partition has never had three.')

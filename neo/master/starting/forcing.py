@@ -14,7 +14,7 @@ from operator import itemgetter
 from ...cluster.formatting import rows_text
 from ...cluster.ids import tid_text
 from ...cluster.nodes.node import Node, Refused
-from ...cluster.notes.declared import LIFTED_FLOOR, LiftedFloor
+from ...cluster.notes.declared import LIFTED_FLOOR
 from ...cluster.placement import Placement
 from ...cluster.table.facts import packed_so_far
 from ...cluster.table.floor import floor_of
@@ -24,6 +24,7 @@ from ...cluster.table.timelines import as_of_now
 from ...protocol.limits import MAX_NODES
 from ...protocol.types import MAX_TID, CellState, Cut, Dispute, ErrorCode, RecordPosition, Table
 from ..acknowledged import Acknowledged, Tids
+from ..floor import exposed_commits
 from ..leading.state import State
 from ..members import Members
 from ..new_timelines import next_timeline, time_for_tids
@@ -58,8 +59,7 @@ class Forcing:
         return self._acknowledged.in_timeline_of(table, self._tables.history_of(table))
 
     def _plan(self, states: States) -> Plan:
-        return Plan(self._members, self._tables, states, self._expected(),
-                    self._notes.first(LIFTED_FLOOR))
+        return Plan(self._members, self._tables, states, self._expected(), self._notes)
 
     def answer_dry_run(self, states: States) -> None:
         try:
@@ -119,15 +119,15 @@ class Plan:
     The cluster continues from `last_kept`.  Raises Refused if no cluster can be started."""
 
     def __init__(self, members: Members, tables: Tables, states: States, expected: Tids,
-                 noted: LiftedFloor | None = None) -> None:
+                 notes: Notes) -> None:
         self._members, table = members, tables.newest
         reason = waiting_for(members, tables, states)
         if reason:
             raise _refused(reason)
         if len(states) + len(members.fellows.reached()) >= MAX_NODES:
             raise _refused('there are too many nodes')
-        proof = WholeCopies(table, floor_of(table, noted), states, expected,
-                            tables.history_of(table))
+        proof = WholeCopies(table, floor_of(table, notes.first(LIFTED_FLOOR)), states, expected,
+                            tables.history_of(table), exposed_commits(notes))
         older, whole = _unreadable_partitions(table, states, proof)
         latest = {partition: max([*copies.values(), *wrong.values()], default=0)
                   for partition, (copies, wrong) in older.items()}
@@ -241,7 +241,7 @@ def _unreadable_partitions(table: PartitionTable, states: States, proof: WholeCo
         if states.keys().isdisjoint(readable):
             copies, wrong = _older_copies(table, partition, states)
             copies = proof.extended(partition, copies)
-            if ids := proof.among(partition, copies):
+            if ids := [id for id, tid in copies.items() if tid == MAX_TID]:
                 whole[partition] = ids
             else:
                 older[partition] = copies, wrong

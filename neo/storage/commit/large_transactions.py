@@ -21,7 +21,7 @@ class Preparing:
         """Call `done(txn)` once it is ready to be locked: at once, if it is small and the first.
 
         Transactions are locked in the order of their tids.  After a crash, a locked one proves that
-        no earlier one is missing (replication/watermarks.py)."""
+        no earlier one is missing (replication/last_read.py)."""
         if not self.queue and self._transactions.prepare(txn, SLICE_FIRST):
             done(txn)
         else:

@@ -5,9 +5,9 @@ from typing import NamedTuple
 from ...cluster.table.partition_table import PartitionTable
 from ...protocol.types import MAX_TID, NO_PACK, CellState, Copies, Pack, RowTid, Table
 from ..base import StorageBase
+from .last_read import ReadableUntil
 
 CONFIRMED = 'confirmed'         # (timeline, tid); outside State: older releases ignore it
-IN_DOUBT = 'in_doubt'           # `_outdated` and `_in_doubt` of Cells; likewise
 
 IsPacked = Callable[[int, Pack], bool]          # is this partition packed by this pack?
 
@@ -35,11 +35,7 @@ class Cells:
                        for partition in partitions
                        if self.complete.get(partition) == 0 and key == node.state.in_force[:2]}
         self._confirmed: tuple[bytes | None, int] = node.engine.get(CONFIRMED) or (None, 0)
-        # The partitions that have just become out of date, and the tids of the transactions that
-        # were locked at that time, by ttid.
-        outdated, in_doubt = node.engine.get(IN_DOUBT) or ((), ())
-        self._outdated: dict[int, int] = dict(outdated)         # with their watermarks
-        self._in_doubt: dict[int, int] = dict(in_doubt)
+        self.readable_until = ReadableUntil(node)
         # By partition, in this term: the ranges of tids to replicate, both ends inclusive …
         self.orders: dict[int, list[tuple[int, int]]] = {}
         self.copied: dict[int, int] = {}        # … and the last tid, once all have arrived
@@ -87,7 +83,6 @@ class Cells:
         was_behind = bool(self.behind)
         self.behind = {partition: self.behind[partition] for partition in out_of_date
                        if partition in self.behind and partition not in corrupted}
-        outdated = {}
         for partition in out_of_date:
             if partition in corrupted:
                 complete[partition] = 0
@@ -96,14 +91,12 @@ class Cells:
             elif partition in self.complete:
                 complete[partition] = self.complete[partition]
             elif before is not None and id in before.readable[partition]:
-                complete[partition] = outdated[partition] = self._last_known(before)
+                complete[partition] = self._last_known(before)
             else:
                 complete[partition] = 0
         complete = self._as_packed(before, table, out_of_date, complete, is_packed)
-        if outdated:
-            self._outdated = outdated
-            self._in_doubt = {txn.ttid: txn.tid for txn in node.engine.locked()}
-            self._save_in_doubt()
+        self.readable_until.table_committed(before, table, {
+            partition: complete[partition] for partition in out_of_date})
         if complete != self.complete:
             self.complete = complete
             self._save()
@@ -185,36 +178,6 @@ class Cells:
         locked = min([txn.first for txn in engine.locked()], default=told + 1)
         return min(told, locked - 1)
 
-    def unlocked(self, ttid: int) -> None:
-        """Extend the copies that were readable when this transaction was locked.  If the last
-        readable copy is lost before they have replicated it, a forced start still keeps it."""
-        tid = self._in_doubt.pop(ttid, None)
-        if tid is None:
-            return
-        partitions = self._extended_by(tid)
-        self._outdated = dict.fromkeys(partitions, tid)
-        self._save_in_doubt()
-        self.raise_to(partitions, tid)
-
-    def _extended_by(self, tid: int) -> list[int]:
-        """Return the partitions that lack nothing before this in-doubt transaction."""
-        # A watermark that has changed meanwhile may have been reset.
-        return [partition for partition, before in self._outdated.items()
-                if 0 < before < tid and self.complete.get(partition) == before]
-
-    def _locked_marks(self) -> tuple[RowTid, ...]:
-        """Return how far the out-of-date copies reach if the in-doubt transactions are kept."""
-        tid = max([txn.tid for txn in self._node.engine.locked() if txn.ttid in self._in_doubt],
-                  default=0)
-        return tuple([RowTid(partition, tid) for partition in sorted(self._extended_by(tid))])
-
-    def _save_in_doubt(self) -> None:
-        engine = self._node.engine
-        if self._in_doubt:
-            engine.put(IN_DOUBT, (tuple(self._outdated.items()), tuple(self._in_doubt.items())))
-        elif engine.get(IN_DOUBT):
-            engine.put(IN_DOUBT, ())
-
     def confirm(self, acknowledged: int) -> None:
         """Record up to where all partitions are complete, given that all up to this tid is
         acknowledged.  The committed table must be known here."""
@@ -252,8 +215,12 @@ class Cells:
                  if partition not in state.claimed and (
                      partition in self.complete or partition >= table.partitions
                      or node.id not in table.readable[partition])]
-        return Copies(self._last_known(table), watermarks, tuple(lacks),
-                      tuple([RowTid(*mark) for mark in state.doubted]), self._locked_marks())
+        last_known = self._last_known(table)
+        readable = [partition for partition, ids in enumerate(table.readable)
+                    if node.id in ids and partition not in self.complete]
+        return Copies(last_known, watermarks, tuple(lacks),
+                      tuple([RowTid(*mark) for mark in state.doubted]),
+                      self.readable_until.report(table, readable, last_known))
 
     def claim(self, partitions: Iterable[int]) -> None:
         """Record that these are reported as up to date: a table that makes them readable may be

@@ -102,12 +102,12 @@ def table(*storages, term=3, ptid=5, replicas=0, partitions=2, cuts=()):
 
 def grant(storage, table=None, members=(), last_tid=0, mark=0, unfinished=(), told=(), clock=0.0,
           was_in_force=True, history=None, in_force=None, complete=0, filled=(),
-          lacks=(), broken=()):
+          lacks=(), broken=(), last_read=()):
     """A storage obeys the term it is asked for; it has been told that `table` is in force, or
     `in_force`."""
     storage.has = (table, in_force or (table if was_in_force else None), members, last_tid, mark,
                    unfinished, told, storage.driven.now + clock, history,
-                   Copies(complete, filled, lacks), broken)
+                   Copies(complete, filled, lacks, (), last_read), broken)
     grant_again(storage)
 
 

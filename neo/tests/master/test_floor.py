@@ -3,9 +3,11 @@ from typing import Any
 
 import pytest
 
-from neo.cluster.notes.declared import LIFTED_FLOOR
+from neo.cluster.notes.declared import LIFTED_FLOOR, ExposedCommit
 from neo.cluster.table.floor import note_of
+from neo.master.floor import exposed_commits
 from neo.protocol import packets
+from neo.protocol.limits import NOTE_NUMBERS
 from neo.protocol.packets import (DiskFull, Error, Finish, KeepNotes, Lock, SetPolicy, SetReplicas,
                                   TableChanged, WhatBecameOf, WriteTable)
 from neo.protocol.types import ClusterState, Cut, ErrorCode, Floor
@@ -321,3 +323,41 @@ def test_a_bypassed_storage_returns_and_is_not_rebuilt() -> None:
     site.run(5)
     assert not site.bypassed and site.table.letters('S1') == 'UU'
     assert not site.has_logged('rebuilding the copies of S1')
+
+
+# -- transactions that may be on one disk ---------------------------------------------------------
+def exposed(site: Machines) -> list[ExposedCommit] | None:
+    return exposed_commits(site.talk.node.notes)
+
+
+def test_a_recovery_notes_what_it_keeps_below_the_floor_until_a_second_copy_is_back() -> None:
+    site = one_partition_at_the_floor()
+    keeper, (partition,) = site.talk.node.floor, site.talk.node.floor.below
+    assert exposed(site) == []
+    keeper.recovered([(ExposedCommit(7, 6), [partition]), (ExposedCommit(9, 7), [1 - partition])])
+    keeper.recovered([(ExposedCommit(12, 9), [0, 1])])
+    assert exposed(site) == [(7, 6), (12, 9)]
+    site.reconnect(2)
+    site.answer_all()
+    assert exposed(site) == []
+
+
+@pytest.mark.parametrize('extra, is_known', [(0, True), (1, False)])
+def test_they_are_unknown_for_good_if_they_do_not_fit_a_note(extra: int, is_known: bool) -> None:
+    site = at_the_floor()
+    keeper = site.talk.node.floor
+    count = NOTE_NUMBERS // 2 - 1 + extra
+    keeper.recovered([(ExposedCommit(tid + 1, tid), [0]) for tid in range(count)])
+    keeper.recovered([])
+    assert (exposed(site) is not None) == is_known
+
+
+def test_they_are_unknown_once_a_cell_that_may_have_been_the_second_copy_is_dropped() -> None:
+    site = at_the_floor()
+    site.order(packets.DropStorage('S2'))
+    site.answer_all()
+    assert 'S2' not in site.table.rows[0] and exposed(site) is None
+
+
+def test_nothing_is_noted_without_a_floor() -> None:
+    assert exposed(Machines('db1', 'db2')) is None

@@ -51,7 +51,7 @@ def test_a_lower_one_that_is_not_told_counts(script):
     put_in_force(script, cells(1, 2, 'OUOO'))
     assert complete(script)[0] == 89
     script.m.unlock(TTID)
-    assert complete(script)[0] == 90
+    assert complete(script)[0] == 89
 
 
 @pytest.mark.parametrize('taken_away', [False, True])
