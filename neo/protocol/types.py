@@ -628,7 +628,8 @@ is known to have been acknowledged.""", row=Count, tid=Tid)
 Origin = Struct('Origin', """A storage replicated all or part of a partition's tids from `since` to
 `upto` from this `storage`.""", row=Count, storage=StorageId, since=Tid, upto=Tid)
 LastRead = Struct('LastRead', """A storage's copies of these `rows` were last readable in the table
-with this key (term 0: never).  They have all transactions up to `tid`, locked or unlocked.""",
+with this key (term 0: never).  They have all transactions up to `tid`, locked or unlocked; it is 0
+if they are being replicated from scratch.""",
                   term=Term, ptid=Count, tid=Tid, rows=List(Count, limits.MAX_PARTITIONS))
 Copies = Struct('Copies', """What a storage holds.  A partition that is readable according to its
 committed table has everything up to `complete`; one that is catching up, up to its tid in `filled`.

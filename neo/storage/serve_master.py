@@ -240,7 +240,7 @@ def settle(node, peer, packet, request_id):
     if transactions.kept and node.preparing.queue:
         raise Refused(ErrorCode.NOT_READY, 'unfinished transactions are already being resolved')
     node.reservations.committed([kept.ttid for kept in packet.keep])
-    node.cells.readable_until.resolve(packet.keep)
+    node.cells.readable_until.resolve(packet.keep, node.cells.complete)
     left = transactions.settle(packet.keep, node.state.placement)
     node.tidy()
 

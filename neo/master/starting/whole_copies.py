@@ -34,7 +34,7 @@ class WholeCopies:
         the tids that the storages are sure of by themselves."""
         found = dict(copies)
         for id, end in self._last_readable(partition).items():
-            if copies[id]:
+            if copies[id] and end.tid:
                 found[id] = self._reach(partition, max(copies[id], self._own_end(id, end.tid)))
         return found
 

@@ -13,14 +13,15 @@ LAST_READ = 'last_read'         # a named value outside State: older releases ig
 
 class End(NamedTuple):
     key: TableKey               # of the last table in which the copy was readable
-    tid: int                    # it has all transactions up to this one, locked or unlocked
+    tid: int                    # it has all transactions up to this one, locked or unlocked;
+                                # 0 if it is being replicated from scratch
 
 
 NEVER = End(TableKey(0, 0), 0)
 
 
 class ReadableUntil:
-    """An out-of-date copy without an End is unknown: it was reset, or an older release had it."""
+    """A copy has no End if it was found wrong, or if an older release has had it."""
 
     def __init__(self, node: StorageBase) -> None:
         self._node = node
@@ -38,12 +39,12 @@ class ReadableUntil:
         for partition, tid in complete.items() if before and has_floor(table) else ():
             assert before is not None
             end = self._ends.get(partition)
-            if self._node.id not in before.rows[partition] or end == NEVER:
-                ends[partition] = NEVER
-            elif tid and self._node.id in before.readable[partition]:
-                ends[partition] = self._end(before, tid)
-            elif tid and end is not None:
-                ends[partition] = end
+            if self._node.id not in before.rows[partition]:
+                end = NEVER
+            elif self._node.id in before.readable[partition]:
+                end = self._end(before, tid)
+            if end is not None:
+                ends[partition] = end if tid else end._replace(tid=0)
         if ends or self._ends:
             self._ends = ends
             self._save()
@@ -52,7 +53,7 @@ class ReadableUntil:
         """A storage locks in the order of tids, so it lacks nothing below a locked transaction."""
         return End(table.key, max([complete, *[txn.tid for txn in self._node.engine.locked()]]))
 
-    def resolve(self, keep: Collection[Unfinished]) -> None:
+    def resolve(self, keep: Collection[Unfinished], complete: dict[int, int]) -> None:
         """Call this before all locked transactions but these are dropped."""
         kept = {transaction.ttid for transaction in keep}
         locked = self._node.engine.locked()
@@ -60,8 +61,9 @@ class ReadableUntil:
         if dropped is None or not self._ends:
             return
         left = max([txn.tid for txn in locked if txn.tid < dropped], default=0)
-        self._ends = {partition: end if end.tid < dropped else end._replace(tid=left)
-                      for partition, end in self._ends.items()}
+        for partition, end in self._ends.items():
+            if end.tid >= dropped:
+                self._ends[partition] = end._replace(tid=max(left, complete.get(partition, 0)))
         self._save()
 
     def report(self, table: PartitionTable, readable: Iterable[int],

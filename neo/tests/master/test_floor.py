@@ -354,10 +354,15 @@ def test_they_are_unknown_for_good_if_they_do_not_fit_a_note(extra: int, is_know
 
 def test_they_are_unknown_once_a_cell_that_may_have_been_the_second_copy_is_dropped() -> None:
     site = at_the_floor()
-    site.order(packets.DropStorage('S2'))
+    first = {id: state for id, state in site.table.rows[0].items() if id != 'S2'}
+    site.tables.write(site.table.next(rows=[first, site.table.rows[1]]))
+    site.talk.act()
     site.answer_all()
     assert 'S2' not in site.table.rows[0] and exposed(site) is None
 
 
-def test_nothing_is_noted_without_a_floor() -> None:
-    assert exposed(Machines('db1', 'db2')) is None
+def test_they_are_unknown_once_the_floor_has_ended() -> None:
+    site = at_the_floor()
+    site.order(SetReplicas(1))
+    site.answer_all()
+    assert exposed(site) is None

@@ -40,14 +40,15 @@ class Survivors:
     def join_behind(self, number: int, filled: int, key: tuple[int, int] | None,
                     end: int | None = None, **state: Any) -> None:
         """Its copy is surely complete up to `filled`, and had all up to `end` in that table."""
-        last_read = () if key is None else (LastRead(*key, end or filled, (0,)),)
+        last_read = () if key is None else (LastRead(*key, filled if end is None else end,
+                                                     (0,)),)
         self.join(number, {0: filled, 1: 40}, complete=40, filled=(RowTid(0, filled),),
                   last_read=last_read, **state)
 
-    def force(self) -> tuple[tuple[str, ...], int]:
+    def force(self, *unfinished: Unfinished) -> tuple[tuple[str, ...], int]:
         """Return the readers of partition 0, and the tid above which all is removed."""
         for number in 4, 5:
-            self.join(number, {1: 40}, complete=40)
+            self.join(number, {1: 40}, complete=40, unfinished=unfinished)
         self.notes.put(EXPOSED_COMMITS, *self.exposed)
         self.talk.admin().say(ForceStart())
         grant_again(*self._storages)
@@ -110,11 +111,12 @@ def test_nor_if_it_lacks_a_commit_which_the_masters_remember(remembered: int, ke
     assert site.force() == (('S2',), kept)
 
 
-def test_nor_if_it_is_sure_of_nothing() -> None:
+@pytest.mark.parametrize('filled, end, outcome', [(0, 20, (('S1',), 10)), (15, 0, (('S2',), 15))])
+def test_nor_if_it_is_replicated_from_scratch(filled: int, end: int, outcome: Any) -> None:
     site = Survivors()
     site.join_behind(1, 10, EARLIER)
-    site.join_behind(2, 0, LAST, 20)
-    assert site.force() == (('S1',), 10)
+    site.join_behind(2, filled, LAST, end)
+    assert site.force() == outcome
 
 
 def test_nor_if_it_is_of_another_timeline() -> None:
@@ -161,3 +163,11 @@ def test_the_end_is_before_a_locked_transaction_that_a_readable_copy_lacks(
     site = behind_in_turn(end=end, unfinished=tuple(transactions))
     site.exposed = []
     assert site.force() == (('S2',), kept)
+
+
+def test_it_is_enough_that_the_readable_copies_have_locked_it() -> None:
+    site, both = Survivors(), locked(41, 0, 1)
+    site.join_behind(1, 10, EARLIER, unfinished=(both,))
+    site.join_behind(2, 20, LAST, 41, unfinished=(both,))
+    site.exposed = []
+    assert site.force(both) == (('S2',), 41)

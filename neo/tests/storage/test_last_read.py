@@ -3,7 +3,7 @@ from typing import Any
 
 import pytest
 
-from neo.protocol.types import LastRead, Unfinished
+from neo.protocol.types import NO_PACK, LastRead, Unfinished
 from neo.storage.replication.last_read import LAST_READ
 
 from .filled import cells, put_in_force
@@ -50,6 +50,12 @@ def test_an_outdated_copy_keeps_its_end() -> None:
     assert (end_of(script, 0), end_of(script, 1)) == ((1, 1, 60), (1, 3, 70))
 
 
+def test_nothing_is_known_of_the_time_before_the_first_table() -> None:
+    script = Script()
+    script.recover(script.join(), cells=with_floor(1, 'OUUU'))
+    assert end_of(script) is None
+
+
 def test_a_new_copy_was_never_readable() -> None:
     script = locking()
     change(script, 'UU.U')
@@ -58,11 +64,18 @@ def test_a_new_copy_was_never_readable() -> None:
         assert end_of(script, 2) == (0, 0, 0)
 
 
-@pytest.mark.parametrize('tables', [('CUUU', 'OUUU'), ('OUUU', 'CUUU', 'OUUU')])
+@pytest.mark.parametrize('tables', [('CUUU',), ('CUUU', 'OUUU'), ('OUUU', 'CUUU')])
 def test_the_end_of_a_copy_that_was_found_wrong_is_unknown(tables: tuple[str, ...]) -> None:
     script = locking()
     change(script, *tables)
     assert end_of(script) is None
+
+
+def test_a_copy_that_a_pack_has_reset_keeps_only_the_key() -> None:
+    script = locking()
+    change(script, 'OUUU')
+    put_in_force(script, with_floor(3, 'OUUU')._replace(last_pack=NO_PACK._replace(tid=60)))
+    assert end_of(script) == (1, 1, 0)
 
 
 def test_a_copy_that_has_caught_up_forgets_its_end() -> None:
@@ -74,8 +87,9 @@ def test_a_copy_that_has_caught_up_forgets_its_end() -> None:
 
 
 def test_nothing_is_recorded_without_a_floor() -> None:
-    script = locking()
+    script = locking(60)
     put_in_force(script, cells(1, 2, 'OUUU'))
+    script.node.cells.readable_until.resolve((), {})
     assert end_of(script, 1) is None and script.engine.get(LAST_READ) is None
 
 
@@ -90,10 +104,11 @@ def test_it_survives_a_restart_unless_an_older_release_has_changed_the_table(
     script.engine.put(LAST_READ, saved)
     script.engine.commit()
     script.crash()
+    script.recover(script.join(session=2), term=2, cells=with_floor(9, 'OUUU')._replace(term=2))
     assert end_of(script) == end
 
 
-@pytest.mark.parametrize('kept, tid', [((60, 70), 70), ((60,), 60), ((70,), 0), ((), 0)])
+@pytest.mark.parametrize('kept, tid', [((60, 70), 70), ((60,), 60), ((70,), 50), ((), 50)])
 def test_it_ends_before_a_transaction_that_a_recovery_drops(kept: tuple[int, ...],
                                                             tid: int) -> None:
     script = locking(60, 70)
@@ -108,11 +123,13 @@ def test_it_ends_before_a_transaction_that_a_recovery_drops(kept: tuple[int, ...
     assert end_of(script) == (1, 1, tid)
 
 
-def test_a_later_transaction_that_is_dropped_changes_nothing() -> None:
+def test_later_transactions_change_nothing() -> None:
     script = locking()
     change(script, 'OUUU')
-    script.a.voted(TTID + 1, record(1))
-    script.m.lock(TTID + 1, 70)
+    for tid in 60, 70:
+        script.a.voted(TTID + tid, record(4 * tid + 1))
+        script.m.lock(TTID + tid, tid)
     script.crash()
-    script.recover(script.join(session=2), term=2, cells=with_floor(3, 'OUUU')._replace(term=2))
+    script.recover(script.join(session=2), term=2, settle=(Unfinished(TTID + 60, 60, 60, ROWS),),
+                   cells=with_floor(3, 'OUUU')._replace(term=2))
     assert end_of(script) == (1, 1, 50)
