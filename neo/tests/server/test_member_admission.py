@@ -6,8 +6,9 @@ import pytest
 from ...local.control import Message
 from ...protocol.types import PlaceState
 from ...server.admission import ASKING, FIRST_LOOK, ON_ALL_SERVERS, REFUSED, Admission
-from ...server.membership import Standing
+from ...server.membership import Absent, Member, Standing
 from ...server.volume import AWAITS_RESTORE, DATABASE, STATE, Volume
+from .test_membership import CLOSED, SILENT, old, stands
 from .volumes import OTHERS, THREE, run_alone, save_cluster, start_with
 
 OF_GROUP = 'the server c does not answer'
@@ -119,6 +120,26 @@ def test_a_member_waits_for_a_silent_server_only_in_its_first_seconds(volume: Vo
     admission.follow_group(Standing(lacks_answer=True))
     assert admission.refusal() == ASKING
     admission.tick(FIRST_LOOK)
+    assert not admission.refusal()
+
+
+@pytest.mark.parametrize('third', [SILENT, old('c', place=PlaceState.NONE)])
+def test_a_member_that_started_early_waits_for_the_backup_of_one_that_is_joining(
+        volume: Volume, third: Member | Absent) -> None:
+    """`b` has answered a moment before its admin node saw the cluster running."""
+    save_cluster(volume)
+    admission = start(volume, None)
+    own = old('a', place=PlaceState.NONE)
+    joining = old('b', is_running=False, is_looking=True)
+    for now in range(2 * int(FIRST_LOOK)):
+        admission.tick(now)
+        admission.follow_group(stands(own, SILENT, third))
+    admission.follow_group(stands(own, joining, third, cluster=CLOSED))
+    admission.tick(2 * FIRST_LOOK)
+    assert admission.refusal() == ASKING
+
+    admission.follow_group(stands(own, joining, third, cluster=CLOSED))
+    admission.tick(3 * FIRST_LOOK)      # it may be cut off from the primary
     assert not admission.refusal()
 
 
