@@ -155,3 +155,42 @@ def test_a_backup_that_cannot_be_read_is_not_taken_for_an_older_one(new_server: 
     assert 'This server cannot tell' in third.ctl(*compare)
     shutil.copytree(away, backup, dirs_exist_ok=True)
     assert 'The backup has no later commit' in third.ctl(*compare)
+
+
+@pytest.mark.release
+def test_an_older_copy_of_a_lost_backup_does_not_replace_the_survivor(new_server: NewServer,
+                                                                      backup: Path) -> None:
+    trio = site(new_server, backup)
+    first, second, third = trio.servers
+    off_site = shutil.copytree(backup, backup.with_name('off-site'))
+    trio.edit('today')
+    destroy(first, second)
+    shutil.rmtree(backup)
+    backup.mkdir()
+    make_silent(off_site)
+    first.start()
+    second.start()
+    first.wait_status('the cluster cannot start without')
+    refusal = first.ctl('restore', '--in-place', '--from', off_site, '-y', status=None)
+    first.ctl(*advised(refusal, 'ones. Run `neoctl start --force`'), '-y')
+    assert trio.names() == 'page today'
+
+
+@pytest.mark.release
+def test_a_named_backup_that_has_more_than_the_survivor_is_restored(new_server: NewServer,
+                                                                    backup: Path) -> None:
+    trio = site(new_server, backup)
+    first, second, third = trio.servers
+    third.kill()
+    older = shutil.copytree(backup, backup.with_name('older'))
+    trio.edit('tuesday')
+    trio.wait_backup()
+    destroy(first, second)
+    rescued = backup.rename(backup.with_name('rescued'))
+    older.rename(backup)
+    make_silent(backup)
+    make_silent(rescued)
+    trio.start()
+    first.wait_status('the cluster cannot start without')
+    first.ctl('restore', '--in-place', '--from', rescued, '-y')
+    assert trio.names() == 'page tuesday'
