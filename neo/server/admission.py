@@ -142,6 +142,8 @@ class Admission:
             self._asks_until = -inf
         elif standing.is_starting:
             self._asks_until = self._now + FIRST_LOOK
+        elif standing.is_joining:
+            pass                        # the wait must end: that member may be cut off
         elif standing.lacks_answer:
             self._asks_until = self._asks_absent_until
         else:

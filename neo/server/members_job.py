@@ -67,7 +67,7 @@ class MembersJob:
                            has_grown=self._has_added)
         self._log_progress()
         is_waiting = view.own.state.awaits_restore or view.is_growing or self._progress_at < inf
-        return bool(view.cluster) and not (is_waiting or found.is_starting)
+        return bool(view.cluster) and not (is_waiting or found.is_starting or found.is_joining)
 
     def _grow(self, view: View) -> str:
         """Return why that has to wait, or ''."""

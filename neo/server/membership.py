@@ -133,6 +133,7 @@ class Standing(NamedTuple):
     # While its cluster admits no applications, what the backups of the others may say about it:
     objection: str = ''                 # one of them has commits that it lacks
     is_starting: bool = False           # they will be looked at soon, or are being looked at
+    is_joining: bool = False            # a member that is looking has yet to see the cluster run
     lacks_answer: bool = False          # a server that may have one is silent, or has not joined
     predecessors: tuple[str, ...] = ()  # of its cluster, as the others know them; in hexadecimal
 
@@ -218,11 +219,14 @@ def _as_member(view: View) -> Standing:
     if cluster.admits:
         return found
     # A server that runs alone is no witness: its backup says nothing about this cluster.
-    witnesses = [peer for peer in view.of_same_cluster
-                 if peer.is_running and not (peer.state.is_sole or peer.state.awaits_restore)]
+    fellows = _those(view.of_same_cluster,
+                     lambda state: not (state.is_sole or state.awaits_restore))
+    witnesses = [peer for peer in fellows if peer.is_running]
     if outdated := _those(witnesses, lambda state: state.is_outdated):
         return found._replace(objection=OUTDATED % outdated[0].host)
-    return found._replace(is_starting=bool(_those(witnesses, lambda state: state.is_looking)),
+    looking = _those(fellows, lambda state: state.is_looking)
+    return found._replace(is_starting=any(peer.is_running for peer in looking),
+                          is_joining=any(not peer.is_running for peer in looking),
                           lacks_answer=_lacks_answer(view, witnesses))
 
 

@@ -142,6 +142,13 @@ def test_only_a_member_of_the_running_cluster_can_object(other: dict[str, Any]) 
     assert wait_of(old('a'), old('b'), peer) == (False, False, True)
 
 
+@pytest.mark.parametrize('is_running', [True, False])
+@pytest.mark.parametrize('is_looking', [True, False])
+def test_a_member_may_look_before_it_sees_the_cluster(is_running: bool, is_looking: bool) -> None:
+    found = stands(old('a'), old('b'), old('c', is_running, is_looking=is_looking), cluster=CLOSED)
+    assert found.is_joining == (is_looking and not is_running)
+
+
 def test_no_answer_is_needed_from_a_server_without_a_backup_or_beside_a_confirmed_one() -> None:
     assert wait_of(old('a'), old('b'), SILENT) == (False, False, True)
     assert not any(wait_of(old('a'), old('b'), member('c', place=PlaceState.NONE)))
