@@ -27,10 +27,12 @@ UNLISTED = ('the cluster also has nodes on %s, whose copies a restore must not i
 
 
 class AllVolumes:
-    """The methods raise NoAnswer if the server's own admin node does not answer."""
+    """The methods raise NoAnswer if the server's own admin node does not answer.
+    `last_saved` returns the last tid of the backup that the restore would read."""
 
-    def __init__(self, members: Members) -> None:
+    def __init__(self, members: Members, last_saved: Callable[[], int]) -> None:
         self._members = members
+        self._last_saved = last_saved
         self._view: View | None = None          # at the last check
 
     def view(self) -> View:
@@ -74,7 +76,7 @@ class AllVolumes:
         running = [peer for peer in view.peers if peer.is_running]
         if running and not may_be_running:
             return STILL_RUNNING % hosts(running)
-        if has_lost_majority(view) and has_every_copy(view) and self._members.can_force():
+        if has_lost_majority(view) and has_every_copy(view) and self._can_force():
             return CAN_START
         if unlisted := self._unlisted(self._members.describe_cluster()):
             return UNLISTED % ', '.join(unlisted)
@@ -82,6 +84,11 @@ class AllVolumes:
             if member.state.obstacle:
                 return 'on the server %s, %s' % (member.host, member.state.obstacle)
         return None
+
+    def _can_force(self) -> bool:
+        """Return whether a forced start would keep all commits that the restore would."""
+        last_kept = self._members.last_kept()
+        return last_kept is not None and last_kept >= self._last_saved()
 
     def _unlisted(self, description: DescribeCluster.Answer) -> list[str]:
         listed = {host for host, _ in (self._members.own, *self._members.peers)}

@@ -6,7 +6,6 @@ from ..cluster.table.partition_table import PartitionTable
 from ..commands.base.admins import admin_addresses, admin_protection
 from ..commands.base.connection import settings_by_file
 from ..commands.base.losses import knows_last_tid
-from ..local import control
 from ..local.control import CONF, TO_ADMIN
 from ..protocol.packets import DescribeCluster, DescribeServer, OrderServer, PlanForcedStart
 from ..protocol.types import NodeKind, NodeState, ServerOrder
@@ -22,7 +21,6 @@ class Members:
 
     def __init__(self, directory: str, own: Address, peers: list[Address]) -> None:
         options = settings_by_file(os.path.join(directory, CONF))
-        self._directory = directory
         self.own = own
         self.peers = peers
         self._own_admin = admin_addresses(options)[0]
@@ -47,14 +45,14 @@ class Members:
                                              self._protection)
         return answer
 
-    def can_force(self) -> bool:
-        """Return whether a forced start would keep all commits that the backup has."""
+    def last_kept(self) -> int | None:
+        """Return the tid from which a forced start would continue the cluster, if it can."""
         try:
             plan = ask(self._own_admin, PlanForcedStart(), certificates=self._protection)
-            last_saved: int = control.ask(self._directory, control.READ_BACKUP)['last_saved']
-        except (NoAnswer, control.ControlError):
-            return False
-        return plan.last_kept is not None and plan.last_kept >= last_saved
+        except NoAnswer:
+            return None
+        last_kept: int | None = plan.last_kept
+        return last_kept
 
     def view(self) -> View:
         """Raises NoAnswer if this server's own admin node does not answer."""

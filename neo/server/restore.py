@@ -97,7 +97,8 @@ class ServerRestore(RestoreDialog):
         self._all_volumes = None
         if facts.get('peers'):
             peers = [(host, port) for host, port in facts['peers']]
-            self._all_volumes = AllVolumes(Members(directory, tuple(facts['own']), peers))
+            members = Members(directory, tuple(facts['own']), peers)
+            self._all_volumes = AllVolumes(members, self._last_saved)
         self._planner = Planner(self._copier, self._volume, backup.place, self._all_volumes)
         self._record: Record | None = None      # as it was when no other server was writing
         self._is_own = False
@@ -413,6 +414,12 @@ class ServerRestore(RestoreDialog):
         location = source.rstrip('/') if source else self._site_backup().latest()
         check_source(location, self._copier, self._connect.cluster)
         return location
+
+    def _last_saved(self) -> int:
+        location = self._location_to_read()
+        self._backups.refresh(location)
+        branch = self._backups.directory(location).current
+        return branch.latest() if branch else 0
 
     def _plan(self, location: str, findings: Findings) -> tuple[Replacement, list[str]]:
         """Return the plan, and the first lines of its question."""
