@@ -139,6 +139,28 @@ def test_the_only_backup_keeps_the_cluster_closed_whichever_member_is_the_primar
     assert trio.names() == 'later page'
 
 
+def test_an_empty_member_with_the_only_backup_keeps_two_snapshots_closed(new_server: NewServer,
+                                                                         backup: Path) -> None:
+    trio = Trio(new_server)
+    first, second, third = trio.servers
+    third.variables['BACKUP'] = backup
+    trio.start().edit('page')
+    trio.wait_redundant()
+    take_snapshots(*trio.servers)
+    trio.start().edit('later')
+    trio.wait_backup(third)
+    roll_back(*trio.servers)
+    shutil.rmtree(third.directory)
+
+    third.start()
+    first.start()
+    first.wait_status('the cluster cannot start without')       # its first 10 s are over
+    second.start()
+    third.wait_log('outdated, or a copy')
+    first.wait_log('the backup of the server %s shows' % third.host)
+    assert trio.refuses_applications()
+
+
 def test_two_snapshots_catch_up_with_the_third_member(new_server: NewServer, backup: Path) -> None:
     trio = Trio(new_server, BACKUP=backup).start()
     first, second, third = trio.servers
