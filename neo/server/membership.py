@@ -133,7 +133,7 @@ class Standing(NamedTuple):
     # While its cluster admits no applications, what the backups of the others may say about it:
     objection: str = ''                 # one of them has commits that it lacks
     is_starting: bool = False           # they will be looked at soon, or are being looked at
-    is_joining: bool = False            # a member that is looking has yet to see the cluster run
+    is_joining: bool = False            # a member that answers can look only once it has joined
     lacks_answer: bool = False          # a server that may have one is silent, or has not joined
     predecessors: tuple[str, ...] = ()  # of its cluster, as the others know them; in hexadecimal
 
@@ -225,9 +225,20 @@ def _as_member(view: View) -> Standing:
     if outdated := _those(witnesses, lambda state: state.is_outdated):
         return found._replace(objection=OUTDATED % outdated[0].host)
     looking = _those(fellows, lambda state: state.is_looking)
+    is_connecting = any(not peer.is_running for peer in looking)
+    lacks_answer = _lacks_answer(view, witnesses)
     return found._replace(is_starting=any(peer.is_running for peer in looking),
-                          is_joining=any(not peer.is_running for peer in looking),
-                          lacks_answer=_lacks_answer(view, witnesses))
+                          is_joining=is_connecting or lacks_answer and _has_newcomer(view),
+                          lacks_answer=lacks_answer)
+
+
+def _has_newcomer(view: View) -> bool:
+    """Return whether a new volume with a backup is about to join the cluster."""
+    if view.is_growing:                 # they are added only once it admits applications
+        return False
+    with_backup = _those([*view.empty, *view.of_same_cluster],
+                         lambda state: state.place != PlaceState.NONE)
+    return bool(_those(with_backup, lambda state: state.awaits_restore))
 
 
 def _lacks_answer(view: View, witnesses: list[Member]) -> bool:

@@ -149,6 +149,20 @@ def test_a_member_may_look_before_it_sees_the_cluster(is_running: bool, is_looki
     assert found.is_joining == (is_looking and not is_running)
 
 
+@pytest.mark.parametrize('cluster_id', [None, SITE])
+def test_a_new_volume_with_a_backup_is_awaited(cluster_id: bytes | None) -> None:
+    def is_joining(own: Member, *others: Member | Absent, **fields: Any) -> bool:
+        return stands(own, *others, cluster=CLOSED, **fields).is_joining
+
+    newcomer = member('b', cluster_id=cluster_id)
+    assert is_joining(old('a'), newcomer, old('c'))
+    assert not is_joining(old('a', place=PlaceState.OWN), newcomer, old('c'))
+    assert not is_joining(old('a'), newcomer, SILENT, is_growing=True)
+    assert not is_joining(old('a'), old('b'), SILENT)
+    without_backup = member('b', cluster_id=cluster_id, place=PlaceState.NONE)
+    assert not is_joining(old('a'), without_backup, SILENT)
+
+
 def test_no_answer_is_needed_from_a_server_without_a_backup_or_beside_a_confirmed_one() -> None:
     assert wait_of(old('a'), old('b'), SILENT) == (False, False, True)
     assert not any(wait_of(old('a'), old('b'), member('c', place=PlaceState.NONE)))
