@@ -42,6 +42,8 @@ class WholeCopies:
         """Return the connected copies that were readable last, if the floor vouches for them."""
         if self._needed[partition] < FLOOR:
             return {}
+        if len(self._table.readable[partition]) >= FLOOR:
+            return {}                   # commits went on without the other copies
         ends = {}
         for id, state in self._table.rows[partition].items():
             if id in self._table.readable[partition]:
