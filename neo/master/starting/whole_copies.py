@@ -52,8 +52,10 @@ class WholeCopies:
             if end is None or state != CellState.OUT_OF_DATE:
                 return {}               # this one may have been the last
             ends[id] = end
-        last = max([(end.term, end.ptid) for end in ends.values()], default=(0, 0))
-        return {id: end for id, end in ends.items() if end.term and (end.term, end.ptid) == last}
+        # A storage may crash before it has recorded a table, so the tid decides a tie.
+        ranks = {id: (end.term, end.ptid, end.tid) for id, end in ends.items() if end.term}
+        last = max(ranks.values(), default=None)
+        return {id: ends[id] for id, rank in ranks.items() if rank == last}
 
     def _own_end(self, id: str, tid: int) -> int:
         """Lower this tid to before a locked transaction that was surely not acknowledged."""
