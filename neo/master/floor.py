@@ -69,7 +69,10 @@ class FloorKeeper:
         known = exposed_commits(self._notes)
         if known is None:
             return
-        new = [commit for commit, partitions in kept if not self.below.isdisjoint(partitions)]
+        # Only the first recovery knows the predecessor: an unlock overwrites its watermarks.
+        noted = {commit.tid for commit in known}
+        new = [commit for commit, partitions in kept
+               if commit.tid not in noted and not self.below.isdisjoint(partitions)]
         records = [COMPLETE, *sorted({*known, *new})]
         if len(records) * len(COMPLETE) > NOTE_NUMBERS:
             records = []
