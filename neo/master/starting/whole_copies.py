@@ -48,6 +48,8 @@ class WholeCopies:
         for id, state in self._table.rows[partition].items():
             if id in self._table.readable[partition]:
                 continue
+            if self._is_new(partition, id):
+                continue
             end = self._ends.get(id, {}).get(partition)
             if end is None or state != CellState.OUT_OF_DATE:
                 return {}               # this one may have been the last
@@ -56,6 +58,14 @@ class WholeCopies:
         ranks = {id: (end.term, end.ptid, end.tid) for id, end in ends.items() if end.term}
         last = max(ranks.values(), default=None)
         return {id: ends[id] for id, rank in ranks.items() if rank == last}
+
+    def _is_new(self, partition: int, id: str) -> bool:
+        """Return whether this storage has not recorded its cell yet.  Any lock would have made that
+        record durable, so the copy has taken part in no commit."""
+        if id not in self._ends:
+            return False
+        known = self._states[id].in_force
+        return known is not None and all(cell.storage != id for cell in known.rows[partition])
 
     def _own_end(self, id: str, tid: int) -> int:
         """Lower this tid to before a locked transaction that was surely not acknowledged."""
