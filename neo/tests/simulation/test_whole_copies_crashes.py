@@ -152,7 +152,7 @@ def test_the_primary_is_lost_with_the_last_copy_before_its_note_has_arrived() ->
     assert sim.run_for(10, lambda: exposed_commits(primary.notes))
     engines = [sim.world.node(id).engine for id in sim.storage_names if id not in ids]
     assert sim.run_for(1, lambda: not all(engine.locked() for engine in engines))
-    sim.kill('M1', ids[2])
+    sim.kill(ids[2], 'M1')              # what it had sent after that Unlock is lost
     sim.restart('M1')
     force(sim, ids[:2])
     found = values(sim, range(other + 1))
