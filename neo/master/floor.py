@@ -1,19 +1,20 @@
 """The primary's part in the floor of two copies (docs/design/floor.md)."""
 import logging
-from collections.abc import Collection, Iterable
+from collections.abc import Collection
 
 from ..cluster.nodes.node import Node
 from ..cluster.notes.declared import EXPOSED_COMMITS, LIFTED_FLOOR, ExposedCommit
-from ..cluster.table.floor import (below_floor, floor_of, has_floor, missing_storages, note_of,
-                                   waiting_partitions, waiting_text)
+from ..cluster.table.floor import (FLOOR, below_floor, floor_of, has_floor, missing_storages,
+                                   note_of, waiting_partitions, waiting_text)
 from ..cluster.table.partition_table import PartitionTable
 from ..protocol.limits import NOTE_NUMBERS
-from ..protocol.types import Floor
+from ..protocol.types import Floor, Unfinished
 from .notes import Notes
+from .starting.in_doubt import tid_of
 from .status import SERVING
 from .tables import Tables
 
-COMPLETE = ExposedCommit(0, 0)
+COMPLETE = ExposedCommit(0, 0, 0)
 
 
 def exposed_commits(notes: Notes) -> list[ExposedCommit] | None:
@@ -32,6 +33,9 @@ class FloorKeeper:
         self.current: Floor | None = None
         self.below: frozenset[int] = frozenset()        # partitions with one readable copy
         self.waiting: frozenset[int] = frozenset()      # those whose commits wait
+        # By partition below the floor: its last readable copies before that, if they are known.
+        self._last_copies: dict[int, Collection[str]] = {}
+        tables.before_write = self._before_write
 
     def table_committed(self) -> None:
         """Call this for every table, also in a recovery: its first one may have three copies."""
@@ -44,7 +48,9 @@ class FloorKeeper:
             is_recovering = self._node.phase not in SERVING
             held_all = self.current is not None and self.current.holds_all
             floor = floor._replace(holds_all=bool(below) and (is_recovering or held_all))
-        self._review_exposed(table, floor, below)
+        if self._node.phase not in SERVING:
+            self._last_copies = {}      # another primary may have changed the table since
+        self._review_exposed(floor, below)
         if below and not self.below:
             self._node.log('%s', waiting_text(table, floor), level=logging.WARNING)
         elif self.below and not below:
@@ -53,30 +59,51 @@ class FloorKeeper:
         self.below = below
         self.waiting = waiting_partitions(table, floor)
 
-    def _review_exposed(self, table: PartitionTable, floor: Floor | None,
-                        below: Collection[int]) -> None:
-        before = self._tables.replaced or table
+    def _review_exposed(self, floor: Floor | None, below: Collection[int]) -> None:
+        self._last_copies = {partition: self._copies_before(partition) for partition in below}
         if floor is None:
             self._notes.put(EXPOSED_COMMITS)
         elif not below:
             self._notes.put(EXPOSED_COMMITS, COMPLETE)
-        elif any(before.rows[partition].keys() - table.rows[partition].keys()
-                 for partition in below):
-            self._notes.put(EXPOSED_COMMITS)    # that cell may have been the second copy
+        self._guard_last_copies(self._tables.newest)
 
-    def recovered(self, kept: Iterable[tuple[ExposedCommit, Collection[int]]]) -> None:
-        """Note the transactions that a recovery has kept; each comes with its partitions."""
+    def _copies_before(self, partition: int) -> Collection[str]:
+        """Return the storages among which this partition has had its last second copy."""
+        before = self._tables.replaced or self._tables.in_force
+        if len(before.readable[partition]) >= FLOOR:
+            return before.readable[partition]
+        return self._last_copies.get(partition, before.rows[partition])
+
+    def _before_write(self, table: PartitionTable) -> None:
+        if self._node.phase in SERVING:
+            self._guard_last_copies(table)
+
+    def _guard_last_copies(self, table: PartitionTable) -> None:
+        """Void the note before a table drops a second copy: an older one would look whole."""
+        if any(id not in table.rows[partition]
+               for partition, ids in self._last_copies.items() for id in ids):
+            self._notes.put(EXPOSED_COMMITS)
+
+    def expose(self, keep: Collection[Unfinished], told: Collection[int]) -> None:
+        """Note the transactions that a recovery is about to unlock.  `told` has the last tids that
+        the storages have unlocked."""
         known = exposed_commits(self._notes)
-        if known is None:
+        if known is None or not self.below:
             return
+        tids = {*told, *map(tid_of, keep)}
         # Only the first recovery knows the predecessor: an unlock overwrites its watermarks.
-        noted = {commit.tid for commit in known}
-        new = [commit for commit, partitions in kept
-               if commit.tid not in noted and not self.below.isdisjoint(partitions)]
-        records = [COMPLETE, *sorted({*known, *new})]
-        if len(records) * len(COMPLETE) > NOTE_NUMBERS:
-            records = []
-        self._notes.put(EXPOSED_COMMITS, *records)
+        predecessors = {commit.tid: commit.previous for commit in known}
+        records = set(known)
+        for transaction in keep:
+            first = transaction.first or 0
+            previous = max([tid for tid in tids if tid < first], default=0)
+            records.update(ExposedCommit(first, predecessors.get(first, previous), partition)
+                           for partition in self.below.intersection(transaction.rows))
+        if (len(records) + 1) * len(COMPLETE) > NOTE_NUMBERS:
+            self._notes.put(EXPOSED_COMMITS)
+        else:
+            self._notes.put(EXPOSED_COMMITS, COMPLETE, *sorted(records))
+        self._notes.send(EXPOSED_COMMITS)       # an earlier primary may have reached only some
 
     def prepare_replicas(self, table: PartitionTable) -> None:
         """Call this before a table with another number of replicas is sent.  The storages sync the

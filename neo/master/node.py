@@ -170,7 +170,8 @@ class Master(MasterWithServing):
             self, status, self.cluster, members, start_requests, Placement(partitions, run),
             needs_run, replicas, autostart, policies, cluster_version, self.notes)
         self.verification = Verification(
-            self, status, members, tables, start_requests, self.acknowledged, self.serve)
+            self, status, members, tables, start_requests, self.acknowledged, self.floor,
+            self.serve)
         self.fresh_start = FreshStart(self, members, tables, start_requests, self.creation,
                                       self.forget_cluster)
         self.recovery = Recovery(
@@ -556,7 +557,6 @@ class Master(MasterWithServing):
     def serve(self, last_told, last_given, next_oid):
         """Every storage that is needed is ready."""
         self.conflicts.begin(self.now)
-        self.floor.recovered(self.verification.kept)
         members, tables = self.members, self.tables
         self.serving = serving = Serving(self, last_told, last_given, next_oid,
                                          commit_handlers.finish, commands.add)

@@ -45,10 +45,15 @@ class Notes:
             return
         term, previous = self._candidate.term, self._notes.get(name)
         serial = previous.serial + 1 if previous and previous.term == term else 0
-        note = self._notes[name] = Note(name, term, serial, content.numbers, content.texts)
+        self._notes[name] = Note(name, term, serial, content.numbers, content.texts)
+        self.send(kind)
+
+    def send(self, kind: Declared[Record]) -> None:
+        """Send this note, which exists, to all storages."""
+        packet = KeepNotes((self._notes[kind.name],))
         for peer in self._members.obedient():
             if peer.kind == NodeKind.STORAGE:
-                self._node.send(peer, KeepNotes((note,)))
+                self._node.send(peer, packet)
 
     def learn(self, notes: tuple[Note, ...]) -> None:
         """Adopt the notes of earlier terms, unless newer versions are known."""

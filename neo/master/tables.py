@@ -91,6 +91,7 @@ class Tables:
         self._node, self._state, self._cluster, self._members = node, state, cluster, members
         self._on_change, self._on_ready, self.on_disobeyed = on_change, on_ready, on_disobeyed
         self._on_learned = on_learned
+        self.before_write: Callable[[PartitionTable], None] = lambda table: None
         self.term = Term(node)
         self._awaited: Pending | None = None    # the first one when it was looked at last
         self._know_none()
@@ -240,6 +241,7 @@ class Tables:
               ) -> None:
         """Send `table` to all who have granted the term; call `then()` when it is in force, which
         it is not before those of them with these ids hold it, or are lost."""
+        self.before_write(table)
         peers = self._members.obedient()
         pending = Pending(self, table, quorums or self._quorums(table), then,
                           [peer for peer in peers if peer.id in concerned])

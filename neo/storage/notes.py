@@ -1,7 +1,7 @@
 """Keeps the primary's notes for its successors (neo/master/notes.py)."""
 from ..cluster.formatting import printable
 from ..cluster.nodes.node import Peer, handles
-from ..cluster.notes.declared import EARLIER_BACKUP, LIFTED_FLOOR, AwaitedBackup
+from ..cluster.notes.declared import EARLIER_BACKUP, EXPOSED_COMMITS, LIFTED_FLOOR, AwaitedBackup
 from ..cluster.notes.layout import Content
 from ..cluster.notes.merging import merged
 from ..cluster.table.floor import floor_of
@@ -41,10 +41,12 @@ def keep_notes(node: StorageBase, peer: Peer, packet: KeepNotes, request_id: int
     if peer is not node.master:
         return
     # The notes of a new cluster come before its first table, and become durable with it.
+    new = list(packet.notes)
     if node.phase != ClusterState.RUNNING and node.state.is_member:
-        return
+        # Only this one cannot wait: it must be durable once a recovery unlocks these commits.
+        new = [note for note in new if note.name == EXPOSED_COMMITS.name]
     kept = _kept(node)
-    notes = merged(kept, packet.notes)
+    notes = merged(kept, new)
     if notes != kept:
         node.engine.put(NOTES, tuple(map(tuple, notes.values())))
         node.lazily()

@@ -332,10 +332,11 @@ class ExposedCommit(NamedTuple):
     """A transaction that a recovery at the floor has kept, perhaps on one disk."""
     tid: int                    # its first one
     previous: int               # the tid of the transaction before it
+    partition: int              # one of its partitions that are below the floor
 
 
 EXPOSED_COMMITS = _declare(     # a first record of zeros says that the list is complete
-    'exposed commits', ExposedCommit, LAZY,
+    'exposed commits', ExposedCommit, WITH_TABLE,
     if_lost='If the last readable copy is lost too, a forced start may remove commits that other'
             ' partitions have had since.')
 LIFTED_FLOOR = _declare(

@@ -10,18 +10,18 @@
 If a needed storage is lost, recovery restarts and cancels these steps.
 """
 import logging
-from collections.abc import Callable, Collection, Iterable
+from collections.abc import Callable, Iterable
 from typing import Any
 
 from ...cluster.formatting import ranges, rows_text
 from ...cluster.ids import node_order, tid_text
 from ...cluster.nodes.node import Node, Peer
-from ...cluster.notes.declared import ExposedCommit
 from ...cluster.table import timelines
 from ...cluster.table.timelines import as_of_now, binding, is_removed, missed
 from ...protocol.packets import Error, FindTransactions, RemoveAbove, Settle, Unlock
 from ...protocol.types import ClusterState, Cut, RowTid, Span, Unfinished
 from ..acknowledged import Acknowledged
+from ..floor import FloorKeeper
 from ..members import Members
 from ..round import Obedience, Poll, Round
 from ..status import Status
@@ -38,15 +38,15 @@ class Verification:
     oid)`."""
 
     def __init__(self, node: Node, status: Status, members: Members, tables: Tables,
-                 orders: StartRequests, acknowledged: Acknowledged,
+                 orders: StartRequests, acknowledged: Acknowledged, floor: FloorKeeper,
                  serve: Callable[[int, int, int], None]) -> None:
         self._node, self._status, self._members = node, status, members
         self._tables, self._orders, self._serve = tables, orders, serve
         self._acknowledged = acknowledged
+        self._floor = floor
         self._states: dict[str, Any] = {}       # the storages' answers to RequestTerm
         self.locked: list[in_doubt.Locked] = []
         self._keep: tuple[Unfinished, ...] | None = None    # of these, once that is known
-        self.kept: list[tuple[ExposedCommit, tuple[int, ...]]] = []     # with their partitions
         self._known_before = 0                  # the highest tid that was given before this term
 
     def begin(self, absent: list[str], behind: list[Cell], states: dict[str, Any]) -> None:
@@ -124,6 +124,8 @@ class Verification:
     def _settle(self) -> None:
         """Resolve the in-doubt transactions that the previous primary left."""
         assert self._keep is not None
+        self._floor.expose(self._keep, [mark.tid for state in self._states.values()
+                                        for mark in state.told])
         needed = dict.fromkeys(self._tables.present(), Settle(self._keep))
         for peer in needed:
             peer.data.settled = True
@@ -157,20 +159,8 @@ class Verification:
         if any(timelines.forced(timelines.since(made, state.history)) for state in states):
             next_oid += FORCED_OIDS
         self._remember(kept)
-        self.kept = self._with_predecessors(self._keep)
         self.locked, self._states = [], {}
         self._serve(last_told, last_given, max(next_oid, self._acknowledged.next_oid))
-
-    def _with_predecessors(self, keep: Collection[Unfinished],
-                           ) -> list[tuple[ExposedCommit, tuple[int, ...]]]:
-        tids = {mark.tid for state in self._states.values() for mark in state.told}
-        tids.update(map(in_doubt.tid_of, keep))
-        found = []
-        for transaction in keep:
-            first = transaction.first or 0
-            previous = max([tid for tid in tids if tid < first], default=0)
-            found.append((ExposedCommit(first, previous), transaction.rows))
-        return found
 
     def _remember(self, kept: set[int]) -> None:
         """Record what the readable cells hold now; `kept` are the ttids that were finished."""

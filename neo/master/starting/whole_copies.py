@@ -87,7 +87,8 @@ class WholeCopies:
         later commits: up to the first exposed transaction that it lacks."""
         if self._exposed is None:
             return own
-        lacking = min([commit for commit in self._exposed if commit.tid > own], default=None)
+        lacking = min([commit for commit in self._exposed
+                       if commit.partition == partition and commit.tid > own], default=None)
         limit = MAX_TID if lacking is None else lacking.tid
         if own < self._told.get(partition, 0) < limit:
             return own                  # a disk was restored from an old copy

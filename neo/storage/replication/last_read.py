@@ -53,6 +53,9 @@ class ReadableUntil:
         """A storage locks in the order of tids, so it lacks nothing below a locked transaction."""
         return End(table.key, max([complete, *[txn.tid for txn in self._node.engine.locked()]]))
 
+    def last_tid(self, partition: int) -> int:
+        return self._ends.get(partition, NEVER).tid
+
     def resolve(self, keep: Collection[Unfinished], complete: dict[int, int]) -> None:
         """Call this before all locked transactions but these are dropped."""
         kept = {transaction.ttid for transaction in keep}

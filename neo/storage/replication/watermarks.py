@@ -69,9 +69,15 @@ class Cells:
         if is_replaced and before is not None and id not in table.storages():
             out_of_date = sorted({*self.complete, *before.rows_of(id)})
         # Forced starts since the previous table have removed everything above this tid.
-        removed = min([cut.tid for cut in table.cuts if cut.kept and (
-            before is None or cut not in before.cuts)], default=MAX_TID)
+        forced = [cut for cut in table.cuts if cut.kept and (
+            before is None or cut not in before.cuts)]
+        removed = min([cut.tid for cut in forced], default=MAX_TID)
         self._doubt(before, table, removed)
+        if forced:
+            # A whole copy must not lack its locked transactions if that start is interrupted.
+            self.complete |= {partition: max(tid, self.readable_until.last_tid(partition))
+                              for partition, tid in self.complete.items()
+                              if id in table.readable[partition]}
         complete = self._incomplete(before, table, removed)
         if removed < MAX_TID:
             # Where the last transaction was removed, nothing else may go missing unnoticed.

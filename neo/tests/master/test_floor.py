@@ -3,14 +3,14 @@ from typing import Any
 
 import pytest
 
-from neo.cluster.notes.declared import LIFTED_FLOOR, ExposedCommit
+from neo.cluster.notes.declared import EXPOSED_COMMITS, LIFTED_FLOOR, ExposedCommit
 from neo.cluster.table.floor import note_of
 from neo.master.floor import exposed_commits
 from neo.protocol import packets
 from neo.protocol.limits import NOTE_NUMBERS
 from neo.protocol.packets import (DiskFull, Error, Finish, KeepNotes, Lock, SetPolicy, SetReplicas,
                                   TableChanged, WhatBecameOf, WriteTable)
-from neo.protocol.types import ClusterState, Cut, ErrorCode, Floor
+from neo.protocol.types import ClusterState, Cut, ErrorCode, Floor, Unfinished
 
 from .conversation import Conversation, Party, begin, finish, grant, refusal, write
 from .machines import Machines
@@ -332,11 +332,11 @@ def exposed(site: Machines) -> list[ExposedCommit] | None:
 
 def test_a_recovery_notes_what_it_keeps_below_the_floor_until_a_second_copy_is_back() -> None:
     site = one_partition_at_the_floor()
-    keeper, (partition,) = site.talk.node.floor, site.talk.node.floor.below
+    keeper = site.talk.node.floor
     assert exposed(site) == []
-    keeper.recovered([(ExposedCommit(7, 6), [partition]), (ExposedCommit(9, 7), [1 - partition])])
-    keeper.recovered([(ExposedCommit(12, 9), [0, 1])])
-    assert exposed(site) == [(7, 6), (12, 9)]
+    keeper.expose([Unfinished(101, 7, 7, (1,)), Unfinished(102, 9, 9, (0,))], [6])
+    keeper.expose([Unfinished(101, 7, 7, (1,)), Unfinished(103, 12, 12, (0, 1))], [2, 9])
+    assert exposed(site) == [(7, 6, 1), (12, 9, 1)]
     site.reconnect(2)
     site.answer_all()
     assert exposed(site) == []
@@ -346,19 +346,33 @@ def test_a_recovery_notes_what_it_keeps_below_the_floor_until_a_second_copy_is_b
 def test_they_are_unknown_for_good_if_they_do_not_fit_a_note(extra: int, is_known: bool) -> None:
     site = at_the_floor()
     keeper = site.talk.node.floor
-    count = NOTE_NUMBERS // 2 - 1 + extra
-    keeper.recovered([(ExposedCommit(tid + 1, tid), [0]) for tid in range(count)])
-    keeper.recovered([])
+    count = NOTE_NUMBERS // 3 - 1 + extra
+    keeper.expose([Unfinished(tid, tid, tid, (0,)) for tid in range(1, count + 1)], [])
+    keeper.expose([], [])
     assert (exposed(site) is not None) == is_known
 
 
-def test_they_are_unknown_once_a_cell_that_may_have_been_the_second_copy_is_dropped() -> None:
+@pytest.mark.parametrize('dropped, is_recovered, is_known', [
+    ('S2', False, False), ('S3', False, True), ('S3', True, False)])
+def test_they_are_unknown_before_a_cell_that_may_have_been_the_second_copy_is_dropped(
+        dropped: str, is_recovered: bool, is_known: bool) -> None:
     site = at_the_floor()
-    first = {id: state for id, state in site.table.rows[0].items() if id != 'S2'}
-    site.tables.write(site.table.next(rows=[first, site.table.rows[1]]))
+    site.tables.write(site.table.next())
     site.talk.act()
     site.answer_all()
-    assert 'S2' not in site.table.rows[0] and exposed(site) is None
+    if is_recovered:
+        recover(site)
+    first = {id: state for id, state in site.table.rows[0].items() if id != dropped}
+    site.tables.write(site.table.next(rows=[first, site.table.rows[1]]))
+    assert (exposed(site) is not None) == is_known
+
+
+def test_a_recovery_sends_them_before_it_resolves_anything_although_none_is_new() -> None:
+    site = at_the_floor()
+    site.storages[0].heard.clear()
+    site.talk.node.floor.expose([], [])
+    site.talk.act()
+    assert site.storages[0].last(KeepNotes)[0].notes[0].name == EXPOSED_COMMITS.name
 
 
 def test_they_are_unknown_once_the_floor_has_ended() -> None:

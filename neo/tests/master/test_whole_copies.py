@@ -135,8 +135,9 @@ def test_a_copy_reaches_only_its_own_end_if_they_are_unknown() -> None:
 
 
 @pytest.mark.parametrize('exposed, kept', [
-    ([(20, 10)], NOTHING), ([(50, 40)], 40), ([(30, 15), (50, 40)], 20)])
-def test_it_reaches_the_first_one_that_it_lacks(exposed: list[tuple[int, int]], kept: int) -> None:
+    ([(20, 10, 0)], NOTHING), ([(50, 40, 1)], NOTHING), ([(50, 40, 0)], 40),
+    ([(30, 15, 0), (50, 40, 0)], 20)])
+def test_it_reaches_the_first_one_that_it_lacks(exposed: list[Any], kept: int) -> None:
     site = behind_in_turn()
     site.exposed += map(ExposedCommit._make, exposed)
     assert site.force() == (('S2',), kept)
@@ -148,7 +149,7 @@ def test_the_masters_may_remember_that_one(remembered: int, kept: int) -> None:
     site.talk.node.acknowledged.learn(HISTORY, [RowTid(0, remembered)])
     site.join_behind(1, 10, EARLIER)
     site.join_behind(2, 20, LAST)
-    site.exposed.append(ExposedCommit(50, 40))
+    site.exposed.append(ExposedCommit(50, 40, 0))
     assert site.force() == (('S2',), kept)
 
 
