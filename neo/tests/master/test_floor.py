@@ -5,7 +5,7 @@ import pytest
 
 from neo.cluster.notes.declared import EXPOSED_COMMITS, LIFTED_FLOOR, ExposedCommit
 from neo.cluster.table.floor import note_of
-from neo.master.floor import exposed_commits
+from neo.master.floor import COMPLETE, exposed_commits
 from neo.protocol import packets
 from neo.protocol.limits import NOTE_NUMBERS
 from neo.protocol.packets import (DiskFull, Error, Finish, KeepNotes, Lock, SetPolicy, SetReplicas,
@@ -330,12 +330,21 @@ def exposed(site: Machines) -> list[ExposedCommit] | None:
     return exposed_commits(site.talk.node.notes)
 
 
+def without_cell(site: Machines, dropped: str) -> Any:
+    table = site.tables.newest
+    first = {id: state for id, state in table.rows[0].items() if id != dropped}
+    return table.next(rows=[first, table.rows[1]])
+
+
 def test_a_recovery_notes_what_it_keeps_below_the_floor_until_a_second_copy_is_back() -> None:
     site = one_partition_at_the_floor()
     keeper = site.talk.node.floor
     assert exposed(site) == []
     keeper.expose([Unfinished(101, 7, 7, (1,)), Unfinished(102, 9, 9, (0,))], [6])
     keeper.expose([Unfinished(101, 7, 7, (1,)), Unfinished(103, 12, 12, (0, 1))], [2, 9])
+    site.tables.write(site.table.next())
+    site.talk.act()
+    site.answer_all()
     assert exposed(site) == [(7, 6, 1), (12, 9, 1)]
     site.reconnect(2)
     site.answer_all()
@@ -362,9 +371,27 @@ def test_they_are_unknown_before_a_cell_that_may_have_been_the_second_copy_is_dr
     site.answer_all()
     if is_recovered:
         recover(site)
-    first = {id: state for id, state in site.table.rows[0].items() if id != dropped}
-    site.tables.write(site.table.next(rows=[first, site.table.rows[1]]))
+    site.tables.write(without_cell(site, dropped))
     assert (exposed(site) is not None) == is_known
+
+
+def test_that_drop_may_have_been_sent_before_the_floor_was_reached() -> None:
+    site = Machines()
+    lose(site, 2)
+    site.storages[1].leave()
+    site.tables.write(without_cell(site, 'S2'))
+    site.talk.act()
+    site.answer_all()
+    assert exposed(site) is None
+
+
+def test_a_recovery_does_not_void_them_by_what_it_knew_in_an_earlier_term() -> None:
+    site = at_the_floor()
+    table = without_cell(site, 'S2')
+    site.talk.node.begin_again('a test')
+    site.talk.node.notes.put(EXPOSED_COMMITS, COMPLETE)
+    site.tables.before_write(table)
+    assert exposed(site) == []
 
 
 def test_a_recovery_sends_them_before_it_resolves_anything_although_none_is_new() -> None:

@@ -85,6 +85,13 @@ def test_none_is_if_that_copy_is_unknown(keys: tuple[Any, Any]) -> None:
     assert site.force() == (('S2',), 20)
 
 
+def test_nor_if_another_storage_knows_no_committed_table() -> None:
+    site = Survivors()
+    site.join_behind(1, 10, None, was_in_force=False)
+    site.join_behind(2, 20, LAST)
+    assert site.force() == (('S2',), 20)
+
+
 def test_nor_if_another_copy_was_found_wrong() -> None:
     site = behind_in_turn(AT_THE_FLOOR | {'S1': int(CellState.CORRUPTED)})
     assert site.force() == (('S2',), 20)
