@@ -1,6 +1,7 @@
 """`neoctl set replicas`, `rebuild-after` and `bypass-slow`: how many copies the cluster keeps."""
 from collections.abc import Iterator
 
+from ..cluster.table.floor import FLOOR
 from ..cluster.table.policies import REBUILD_AFTER
 from ..protocol import packets
 from ..protocol.packets import DescribeCluster, SetPolicy
@@ -26,8 +27,11 @@ class SetReplicas(ClusterCommand):
         current = table_of(description).replicas
         if self.replicas >= current:
             return ''
-        return 'the next tweak would remove %d of the %d copies of each partition' % (
+        text = 'the next tweak would remove %d of the %d copies of each partition' % (
             current - self.replicas, current + 1)
+        if self.replicas < FLOOR <= current:
+            text = 'commits would no longer wait for a second copy, and ' + text
+        return text
 
     def run(self) -> Output:
         return self.cluster.ask(packets.SetReplicas(self.replicas)).message

@@ -79,7 +79,7 @@ OPTIONS = [
     Option('advertise', None, advertisable, 'name by which applications reach this server, such as'
            ' that of its service. Needs --secret-file, TLS or --insecure', 'HOST'),
     Option('masters', 'm', daemons.line, 'all servers of the site, including this one. They form a'
-           ' cluster with two copies', '"HOST[:PORT] …"', default='only its own'),
+           ' cluster with a copy on each, up to three', '"HOST[:PORT] …"', default='only its own'),
     Option('keep-history', None, history_period, 'set this policy at each start, and after a'
            ' restore', POLICIES[KEEP_HISTORY].syntax, default='leave it as it is'),
     Option('backup', None, backup_place, 'directory or `s3://BUCKET/PREFIX` of the continuous'

@@ -31,7 +31,7 @@ REFUSING = {
     'runtime/security/secret.py': 'open',
     'runtime/security/tls.py': 'open',
     'server/admission.py': 'refusal',
-    'server/membership.py': '_refusal _why_contested',
+    'server/membership.py': '_refusal _why_contested _as_member',
     'server/notices.py': 'attach_to_master',
     'server/volume.py': 'why_emptied',
     'setup/instance.py': '__init__',

@@ -167,7 +167,8 @@ def _general_problems(description: DescribeCluster.Answer,
         wrong.append((AT_FLOOR, found['floor']['text']))
     elif found['replicas'] and (found['may_lose'] or {}).get('storages') == 0 and (
             not _has_reserve_with(description, silenced)):
-        wrong.append(('reserve', 'one more failure would stop commits' if description.floor
+        has_floor = description.floor and not description.floor.lifted
+        wrong.append(('reserve', 'one more failure would stop commits' if has_floor
                       else 'no redundancy is left'))
     wrong += [(name, '%s: %s' % (name, policy['problem']))
               for name, policy in found['policies'].items()

@@ -15,6 +15,7 @@ from ...cluster.monitoring.health import (AWAITED_RESTORE, BACKUP_CHECK, COPY, D
                                           MORE_COPIES, UNFINISHED, WHY_DIVERGED)
 from ...cluster.nodes.context import Gathering
 from ...cluster.nodes.node import Node, Peer, Refused, handles, refused
+from ...cluster.table.floor import FLOOR
 from ...cluster.table.incomplete import ACCEPT, incomplete_text
 from ...cluster.table.partition_table import PartitionTable
 from ...protocol.limits import MAX_REPLICAS
@@ -320,8 +321,11 @@ def set_replicas(master: MasterWithServing, peer: Peer, packet: SetReplicas,
     else:
         text = 'the number of replicas is now %d, it was %d' % (replicas, before.replicas)
         ordered(master, peer, '%s', text)
-        text += '. To %s copies: neoctl tweak' % (
-            'make' if replicas > before.replicas else 'remove')
+        if master.floor.below and replicas < FLOOR:
+            text += '. Commits may be on one disk until you raise it again'
+        else:
+            text += '. To %s copies: neoctl tweak' % (
+                'make' if replicas > before.replicas else 'remove')
     table = before.next(replicas=replicas)
     keep_number(master.notes)
     master.floor.prepare_replicas(table)

@@ -133,6 +133,11 @@ def test_a_storage_without_a_readable_copy_there_may_stop() -> None:
     assert why_not_stop(site('S3', rows='S1 S2 S3,S1 S2 S4'), 'S4') is None
 
 
+def test_where_the_floor_is_lifted_one_copy_is_no_redundancy() -> None:
+    description = site('S2 S3', floor=Floor((0,), False))
+    assert 'no redundancy is left' in health.check(description)[1]
+
+
 def test_one_missing_copy_is_a_warning() -> None:
     description = site('S3')
     status, text = health.check(description)

@@ -79,9 +79,10 @@ def test_only_damaged_files_with_a_backup_of_their_own_make_room(
     assert outcome(free, files, findings) == expected
 
 
-@pytest.mark.parametrize('free, expected', [(850, 'kept'), (740, 'kept, risky'), (600, 'refused')])
-def test_one_of_three_members_needs_room_for_two_thirds_and_deletes_nothing(free: int,
-                                                                            expected: str) -> None:
+@pytest.mark.parametrize('free, expected',
+                         [(1275, 'kept'), (1085, 'kept, risky'), (900, 'refused')])
+def test_one_of_three_members_needs_room_for_all_and_deletes_nothing(free: int,
+                                                                     expected: str) -> None:
     assert outcome(free, 1000, DAMAGED, servers=3) == expected
 
 
