@@ -8,6 +8,7 @@ from typing import Any
 
 from ..cluster.ids import term_of
 from ..protocol.packets import DropStorage, ForceStart
+from ..protocol.types import MAX_TID
 from .commands import Commands
 from .history import was_removed
 
@@ -71,7 +72,13 @@ class LostDisk:
     def widen_cuts(self, past: Any) -> None:
         """Let the oracles know of all that the forced start has removed.  Its cut ends at the last
         tid that the survivors knew of, and readers may have seen a later, unacknowledged one."""
-        past.cuts = tuple(cut._replace(last=max(cut.last, self._last_heard)) for cut in past.cuts)
+        acknowledged = [attempt.tid for attempt in self._sim.history.attempts
+                        if attempt.told is not None]
+        last_kept = max([tid for tid in [*past.transactions, *acknowledged]
+                         if tid <= self._last_heard], default=0)
+        past.cuts = tuple(cut._replace(tid=last_kept, last=self._last_heard) if cut.tid == MAX_TID
+                          else cut._replace(last=max(cut.last, self._last_heard))
+                          for cut in past.cuts)
 
     def _drop_victim(self) -> None:
         """Let the cluster and the later phases of the run do without the lost storage."""

@@ -307,16 +307,6 @@ def _find_chunks(history, past):
                 attempt.chunks = dict(zip(chunks_of(stored), chunks, strict=True))
 
 
-def _lost_with_a_disk(history, past):
-    """Return a Cut for each transaction that a forced start has left behind on a lost disk.
-    Readers may have seen it, but it must not have been acknowledged."""
-    forced = [cut for cut in past.cuts if cut.kept]
-    acknowledged = {tid for attempt in history.attempts if attempt.state == COMMITTED
-                    for tid, _ in writes_of(attempt)}
-    lost = history.told() - acknowledged - past.transactions.keys() - {None, 0}
-    return tuple(forced[-1]._replace(tid=tid - 1, last=tid) for tid in sorted(lost) if forced)
-
-
 def judge(history, past, workloads):
     """All complaints of all oracles, each with the name of its oracle."""
     _find_chunks(history, past)
@@ -326,7 +316,7 @@ def judge(history, past, workloads):
         for tid, (ttid, _) in past.transactions.items():
             if tid in history.imported:
                 history.imported[tid].term = term_of(ttid)      # who has died was not told
-        history = history.without(past.cuts + _lost_with_a_disk(history, past), [
+        history = history.without(past.cuts, [
             tid for tid in past.transactions if is_removed(past.cuts, tid)])
     packs.put_back(history, past)
     missed = [it for it in history.missed if it[0] > past.pack.tid]

@@ -127,7 +127,9 @@ class Rebuilds:
                 copies = set(after.readable[partition])
                 if after.ptid > before.ptid + 1:    # a second table may have outdated another copy
                     copies |= after.rows[partition].keys() & before.readable[partition]
-                if self.is_alone and not (is_automatic and len(copies) > after.replicas):
+                # A drop can make a stand-in permanent while it is being handed over.
+                may_go = is_automatic or self.sim.world.dropped
+                if self.is_alone and not (may_go and len(copies) > after.replicas):
                     yield 'partition %d of %s without a command: %s, then %s' % (
                         partition, id, before, after)
                 if is_automatic:
