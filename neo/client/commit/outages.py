@@ -4,6 +4,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import Protocol, TypeVar
 
 from ...cluster.nodes.node import Peer
+from ...cluster.table.floor import FLOOR
 from ...cluster.table.partition_table import PartitionTable
 from ...protocol import limits
 from ...protocol.packets import Error
@@ -322,8 +323,15 @@ def storage_lost(client: C, transaction: Open[C], storage: str, reason: str) -> 
     if transaction.state == VOTED:
         part.suspend(trouble, None)         # its vote counts; later stores do not
     elif needs(transaction, storage, client.table):
-        suspend(client, transaction, part, trouble, limits.SUSPENSION)
+        suspend(client, transaction, part, trouble, _suspension(client, transaction))
     elif not part.voted:
         drop(client, transaction, part)
     else:
         part.suspend(trouble, None)
+
+
+def _suspension(client: Router, transaction: Routed) -> float:
+    readable = client.table.readable
+    if client.floor and any(len(readable[it]) <= FLOOR for it in touched(transaction)):
+        return limits.SUSPENSION_AT_FLOOR
+    return limits.SUSPENSION

@@ -3,7 +3,7 @@ from typing import Any
 
 import pytest
 
-from neo.client.exception import StoreAgain
+from neo.client.exception import StoreAgain, TransactionFailed
 from neo.protocol import limits
 from neo.protocol.packets import Abort, Finish, Invalidate, TableChanged, Vote, WhatBecameOf
 from neo.protocol.types import ErrorCode, Floor
@@ -141,3 +141,19 @@ def test_an_import_that_has_missed_the_second_copy_is_repeated(error: ErrorCode,
     c.master.refuses(Finish, error)
     assert batch.error is not None and isinstance(batch.error, StoreAgain) == is_repeated
     storage.hears(Abort)
+
+
+@pytest.mark.parametrize('is_outdated', [False, True])
+def test_a_slow_master_has_time_to_outdate_the_second_copy(is_outdated: bool) -> None:
+    c = Three()
+    c.outdates('S3')
+    _, vote = c.voting()
+    c.storages[0].votes()
+    c.storages[2].votes()
+    c.storages[1].breaks()
+    c.wait(limits.SUSPENSION_AT_FLOOR * .9)
+    assert not vote.done
+    if is_outdated:
+        c.outdates('S2')
+    c.wait(limits.SUSPENSION_AT_FLOOR * .2)
+    assert isinstance(vote.error, TransactionFailed) != is_outdated
