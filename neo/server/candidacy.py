@@ -1,4 +1,5 @@
 """How the backup job becomes the writer: it looks, reports the verdict, and acts on it."""
+import threading
 import time
 from contextlib import suppress
 
@@ -9,7 +10,7 @@ from ..protocol.types import TurnRequest
 from ..runtime.ask import NoAnswer
 from .backup_place import FAILURES, BackupPlace
 from .lookout import Lookout
-from .own_cluster import OwnCluster
+from .own_cluster import POLL, OwnCluster, last_backed_up
 from .right_to_write import (BEAT, Data, Decision, Facts, Record, Turn, Verdict, decide, is_own,
                              was_writer)
 from .volume import Volume
@@ -35,6 +36,7 @@ class Candidacy:
         self._cluster = cluster
         self._channel = channel
         self._was_emptied = False
+        self._reports_unsaved = self._is_writer = False
 
     def become_writer(self) -> Record:
         """Wait until this member writes the backup, and return its first record."""
@@ -45,6 +47,7 @@ class Candidacy:
         while True:
             try:
                 if record := self._attempt():
+                    self._is_writer = True
                     return record
                 unanswered = 0
             except Superseded:          # the next look shows by whom
@@ -162,6 +165,10 @@ class Candidacy:
         if decision.verdict is Verdict.WAIT and facts.turn is Turn.OTHER and record:
             self._stand_by(facts, record, key)
         elif decision.wait:
+            if decision.verdict is Verdict.WAIT and not self._reports_unsaved:
+                self._reports_unsaved = True
+                threading.Thread(target=self._report_unsaved, args=[self._site.backups.last_tid()],
+                                 daemon=True).start()
             self._writer.stays(record, min(decision.wait, LONGEST_WATCH))
         elif decision.verdict is Verdict.UNDECIDED:
             time.sleep(ASK_AGAIN)
@@ -169,6 +176,21 @@ class Candidacy:
             # Another member may have the real place.
             self._writer.claims.ask(key, TurnRequest.RELEASE)
             self._wait_for_news(facts, decision.verdict, key)
+
+    def _report_unsaved(self, last_saved: int) -> None:
+        """After a crash, the site serves while this job watches the record.  A stop has to wait
+        until the first commits of that time are saved: then this job saves the others too."""
+        self._channel.send(saved_until=0.0)
+        while True:
+            asked = time.monotonic()
+            first = self._cluster.description().last_tid
+            if first > last_saved or self._is_writer:
+                break
+            self._channel.send(saved_until=asked)
+            time.sleep(POLL)
+        while max(last_saved, last_backed_up(self._cluster.description())) < first:
+            time.sleep(POLL)
+        self._channel.send(saved_until=None)
 
     def _wait_for_news(self, facts: Facts, verdict: Verdict, key: str) -> None:
         """Such a verdict can last for weeks, and each look costs a bucket ten listings."""

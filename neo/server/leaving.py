@@ -12,6 +12,7 @@ from ..protocol.types import PlaceState, ServerOrder, ServerState
 from ..runtime.ask import NoAnswer
 from ..runtime.network.host_addresses import Address
 from .members import Members
+from .own_cluster import last_backed_up
 
 FIRST_POLL, POLL = .002, .1     # seconds
 ELECTION = 5.0                  # seconds for which the cluster may be down, and yet return
@@ -93,8 +94,7 @@ class Leaving:
         self._running_at = time.monotonic()
         if self._wanted is None:        # applications may never stop committing
             self._wanted = description.last_tid
-        last = description.backup.last if description.backup else None
-        self._is_saved = self._wanted <= (last.tid if last else 0)
+        self._is_saved = self._wanted <= last_backed_up(description)
 
     def _order_to_save(self, writers: States) -> None:
         """In a bucket, new commits wait for up to a minute.  The writer's own signal may come only

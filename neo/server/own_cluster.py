@@ -90,3 +90,9 @@ class OwnCluster:
             storage.internals.ask(AdoptPolicies(policy.changed(table.policies, seconds)))
         text = '%s is %s; it was %s' % (policy.name, policy.words(seconds), policy.words(before))
         return text if seconds is None else text + '. It is suspended until `neoctl resume`'
+
+
+def last_backed_up(description: DescribeCluster.Answer) -> int:
+    """Return the last tid that a backup has reported."""
+    last = description.backup.last if description.backup else None
+    return last.tid if last else 0

@@ -98,7 +98,11 @@ class Supervisor:
         self._check_at = next_run(volume.last_check(), CHECK_AT)
 
         self._status: int | None = None         # for the exit, once it is stopping
+        self._signalled = -inf
         self._stop_began: float | None = None
+        # While the backup job cannot save yet: when the backup last had all commits.
+        self._saved_until: float | None = None
+        self._has_announced_wait = False
         self._is_leaving = False                # the other members may still need its nodes
         self._told: dict[Program, object] = {}
         self._logged: list[str] = []
@@ -119,7 +123,7 @@ class Supervisor:
             self._reap()
             for caller, request in self._listener.requests():
                 self._handle(caller, request)
-            if self._status is None:
+            if self._status is None or self._awaits_first_file():
                 self._keep_running()
             elif self._has_left() and self._stop_in_order():
                 self._log(INFO, 'stopped')
@@ -146,10 +150,15 @@ class Supervisor:
         self._signals.setblocking(False)
         signal.set_wakeup_fd(self._signals.fileno(), warn_on_full_buffer=False)
         for number in STOP_SIGNALS:
-            signal.signal(number, lambda *_: self._begin_stop(0))
+            signal.signal(number, lambda *_: self._take_stop_signal())
         signal.signal(signal.SIGHUP, lambda *_: self._reload())
         signal.signal(signal.SIGCHLD, lambda *_: None)
         return waker
+
+    def _take_stop_signal(self) -> None:
+        if self._status is None:
+            self._signalled = time.monotonic()
+        self._begin_stop(0)
 
     def _begin_stop(self, status: int) -> None:
         if self._status is None:
@@ -197,7 +206,10 @@ class Supervisor:
 
     def _read_reports(self) -> None:
         try:
-            self._admission.report(self._backup.received())
+            message = self._backup.received()
+            known = self._saved_until if self._backup.pid else None
+            self._saved_until = message.get('saved_until', known)
+            self._admission.report(message)
             if not self._members.is_stopping:           # it has seen the files of before
                 self._follow_group(self._members.received())
         except OSError as error:
@@ -343,6 +355,21 @@ class Supervisor:
         for program in programs:
             program.stop(self._now + (NODE_STOP if isinstance(program, Node) else BACKUP_STOP))
         return not any(program.pid for program in programs)
+
+    def _awaits_first_file(self) -> bool:
+        """Return whether the stop waits for a backup job that follows a crash.  Other members would
+        not wait, and warn instead."""
+        if self._stop_began is not None or self._settings.peers:
+            return False
+        if self._saved_until is None or self._saved_until > self._signalled:
+            return False
+        if self._now >= self._signalled + SAVING:
+            self._log(WARNING, NOT_SAVED)
+            return False
+        if self._now > self._signalled + 1 and not self._has_announced_wait:
+            self._has_announced_wait = True
+            self._log(INFO, 'waiting until the backup has the last commits')
+        return True
 
     def _has_left(self) -> bool:
         """Return whether the nodes may stop.  The backup's writer needs the running cluster to save

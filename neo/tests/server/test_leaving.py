@@ -1,4 +1,4 @@
-"""Members stop, while the last commits wait for the next file of a backup in a bucket."""
+"""Servers stop, while the last commits wait for the next file of the backup."""
 import signal
 from collections.abc import Callable
 from contextlib import closing
@@ -9,7 +9,9 @@ import pytest
 from ...client.Storage import Storage
 from ...cluster.table.blob_settings import url_of
 from ...restoring.generations import Generations
+from ...server.backup_job import last_saved
 from ...server.leaving import UNSAVED, WAITING
+from ...server.settings import Backup
 from ..buckets import new_prefix
 from ..daemons import DEADLINE, wait_for
 from .servers import Server
@@ -72,3 +74,16 @@ def test_a_writer_that_hangs_is_not_awaited_forever(site: Site) -> None:
     site.writer.signal('neobackup', signal.SIGSTOP)
     stop_at_once(*site.servers)
     assert any(UNSAVED in server.log() for server in site.servers)
+
+
+def test_a_single_server_saves_the_commits_of_a_short_run_after_a_crash(
+        new_server: Callable[..., Server], backup: Path) -> None:
+    server = new_server('only', BACKUP=backup).start()
+    server.edit('before')
+    server.wait_backup()
+    server.kill()
+    server.start().edit('after')
+    with closing(server.storage(read_only=True)) as storage:
+        last = int.from_bytes(storage.lastTransaction())
+    server.stop()
+    assert last_saved(Backup(str(backup), '30d', None), str(server.directory)) == last
