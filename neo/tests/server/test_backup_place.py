@@ -278,8 +278,8 @@ def test_the_job_ends_once_another_cluster_has_taken_over(places, two_volumes, b
     assert has_right(other)
 
 
-def test_a_writer_without_a_first_file_keeps_its_place(places, two_volumes, backup, start_job):
-    production = places[0]
+def test_a_writer_without_a_first_file_keeps_its_place(two_volumes, backup, start_job):
+    production = BackupPlace(str(backup), None, two_volumes[0])
     beat(production)
     job = start_job(two_volumes[1], backup)
 

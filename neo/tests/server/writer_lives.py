@@ -215,7 +215,8 @@ class Life:
             self.check(not is_refused, 'a site that has served is refused', cluster)
         if self.is_foreign(cluster) and turn is Turn.OWN and not cluster.is_new:
             cluster.foreign_seen.add(place.version)
-            cluster.has_served_without_backup |= cluster.is_serving
+            # A backup that it has never written counts only once that has commits.
+            cluster.has_served_without_backup |= cluster.is_serving and self.has_had_right(cluster)
         if self.data_of(cluster) is Data.LACKING and not cluster.is_serving:
             if not (cluster.has_served_without_backup or cluster.is_new):
                 self.check(is_refused, 'it lacks commits, and is admitted', cluster)
