@@ -8,6 +8,7 @@ Several sources work at once, with one job each.  Their pages are written one pe
 a pause if clients are active or a rate is set.
 """
 from collections.abc import Sequence
+from math import inf
 from typing import Any
 
 from ...cluster.formatting import rows_text, size_text
@@ -16,7 +17,7 @@ from ...cluster.table.partition_table import PartitionTable
 from ...protocol import limits
 from ...protocol.packets import Fill, Filled
 from ...protocol.types import ClusterState
-from ..base import StorageBase
+from ..base import ACTIVE, StorageBase
 from ..commit.transactions import Transactions
 from ..conditions import Conditions
 from ..engine.interface import COMMIT_ABOVE, BrokenData, Unreadable
@@ -58,6 +59,7 @@ class Filling:
         self._written_at: float | None = None   # a page whose cost shows in the next turn
         self._was_small = False             # that page
         self._last_tid = 0                  # of the commits here, at the page before
+        self._locked_at = -inf              # when that has last changed
         self._until = 0.0                   # no page is written before
         self._uncommitted = 0               # bytes of pages, at most
         self.written = 0                    # bytes of all pages
@@ -270,9 +272,16 @@ class Filling:
             has_locked = self._transactions.last_tid != self._last_tid
             self._last_tid = self._transactions.last_tid
             is_held_up = self._was_small and has_locked and busy > limits.DELAY_FLOOR
-            if node.has_active_clients() and not is_held_up:
+            if has_locked:
+                self._locked_at = node.now
+            if self._delays_clients(node) and not is_held_up:
                 self._until = max(self._until, node.now + pause_after(busy, node.background_share))
         self.advance(node)
+
+    def _delays_clients(self, node: StorageBase) -> bool:
+        """A storage that is bypassed, or awaited at the floor, gets neither reads nor commits."""
+        is_used = bool(node.readable) or node.now - self._locked_at < ACTIVE
+        return is_used and node.has_active_clients()
 
     def _write(self, node: StorageBase, job: Job) -> None:
         try:
@@ -329,7 +338,7 @@ class Filling:
             self._uncommitted = 0
             node.durable()
         else:
-            node.lazily(COMMIT_ABOVE if node.has_active_clients() else QUIET_WORST)
+            node.lazily(COMMIT_ABOVE if self._delays_clients(node) else QUIET_WORST)
 
     def _no_space(self, node: StorageBase, size: int) -> None:
         """Try again later, or at once if the next commit makes room."""

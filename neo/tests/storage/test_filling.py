@@ -444,10 +444,12 @@ def test_it_copies_at_the_rate_that_the_operator_has_set():
     assert 4 < time_to_copy(beginning(fill_rate=1e4), 0) < 5
 
 
-def pause_after_page(seconds, active, **options):
+def pause_after_page(seconds, active, is_read=True, **options):
     """Return the script and its pause after a page that takes `seconds` to write."""
     script = beginning(**options)
     client = script.client('C1')
+    if not is_read:
+        put_in_force(script, cells(1, 2, 'OOOO'))
     for tid in range(10, 20):
         script.s2.add(900 + tid, tid, record(2))
     copied(script, 9, 2)
@@ -470,6 +472,11 @@ def test_clients_have_their_share(active, share, pause):
     script, found = pause_after_page(.1, active, background_share=share)
     assert found == pytest.approx(pause, abs=.03)
     assert sum(len(job.pages) for job in script.node.filling.jobs) == (2 if pause else 1)
+
+
+def test_a_storage_that_gets_neither_reads_nor_commits_does_not_pause():
+    _, pause = pause_after_page(.1, True, is_read=False, background_share=.1)
+    assert pause == pytest.approx(0, abs=.03)
 
 
 def test_who_was_stopped_does_not_pause_for_as_long():
