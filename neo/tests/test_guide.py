@@ -46,3 +46,10 @@ def test_a_destructive_block_stops_at_a_failure(page: str) -> None:
             lines = [line for line in script.splitlines() if not line.startswith('#')]
             assert all(line.endswith((' &&', '\\')) for line in lines[:-1]), script
             assert not re.search(r'\bexit\b|set -e', script), script
+
+
+def test_no_values_for_plones_charts_remove_the_old_database() -> None:
+    """Helm deletes a site's PostgreSQL, and then its volumes, once these keys say it is unused."""
+    values = text('kubernetes.md').partition("\n### Plone's own chart")[2].partition('\n## ')[0]
+    assert 'NEO_MASTERS' in values
+    assert not re.search(r'^(postgresql|storage):', values, re.M)
