@@ -37,6 +37,23 @@ def text_bytes(data: bytes) -> bytes:
     return LEADING_MARKS.sub(b'', re.sub(b'\r\n?', b'\n', data))
 
 
+def configuration_text(data: bytes) -> str:
+    """Decode a file in UTF-8 or UTF-16; comments may be in other encodings.  Raises ValueError."""
+    try:
+        data = text_bytes(data)
+    except UnicodeDecodeError as error:
+        raise ValueError('not a text file, or damaged: %s. Save it as UTF-8' % error) from None
+    for number, line in enumerate(data.splitlines(), 1):
+        if not line.lstrip().startswith((b'#', b';')):
+            try:
+                line.decode()
+            except UnicodeDecodeError as error:
+                raise ValueError(
+                    'line %d has a character that is not UTF-8 (%s if it is Latin-1): save the file'
+                    ' as UTF-8' % (number, chr(line[error.start]))) from None
+    return data.decode(errors='replace')
+
+
 def normalized(data: bytes) -> bytes:
     """Return `text_bytes` for text, and random bytes unchanged, whatever they begin with."""
     return text_bytes(data) if _is_text(data) else data

@@ -14,7 +14,7 @@ from ..cluster.addresses import is_address
 from ..cluster.formatting import printable
 from ..cluster.quotes_and_comments import plain
 from ..cluster.table.policies import BLOB_GRACE, POLICIES
-from ..saved_files import text_bytes
+from ..saved_files import configuration_text
 
 DEFAULT, INCLUDE = 'DEFAULT', 'include'
 NODE_SECTIONS = 'master', 'storage', 'admin'        # those that daemons read without --section
@@ -33,25 +33,15 @@ class OtherHosts(UsageError):
 
 def one_line(text: object) -> str:
     """Return the text as one printable line, without any database password."""
-    return printable(re.sub(r'(?<=\w):[^@\s]*@', '@', ' '.join(str(text).split())))
+    return printable(re.sub(r'(?<=\w):\S*@', '@', ' '.join(str(text).split())))
 
 
 # -- the text ---------------------------------------------------------------------------------
 def decoded(file: str, data: bytes) -> str:
-    """Decode a file in UTF-8 or UTF-16.  Comments may be in other encodings."""
     try:
-        data = text_bytes(data)
-    except UnicodeDecodeError as e:
-        raise UsageError('%s: not a text file, or damaged: %s. Save it as UTF-8' % (file, e))
-    for number, line in enumerate(data.splitlines(), 1):
-        if not line.lstrip().startswith((b'#', b';')):
-            try:
-                line.decode()
-            except UnicodeDecodeError as e:
-                raise UsageError(
-                    '%s: line %d has a character that is not UTF-8 (%s if it is Latin-1): save the'
-                    ' file as UTF-8' % (file, number, chr(line[e.start])))
-    return data.decode(errors='replace')
+        return configuration_text(data)
+    except ValueError as error:
+        raise UsageError('%s: %s' % (file, error))
 
 
 def read_password(source: str, file: str) -> str:

@@ -245,7 +245,7 @@ class Volume:
 
     def _had_one_master(self) -> bool:
         with suppress(FileNotFoundError):
-            return bool(re.search(r'^masters = \S+$', (self.path / CONF).read_text(), re.MULTILINE))
+            return bool(re.search(rb'(?m)^masters = \S+$', (self.path / CONF).read_bytes()))
         return False
 
     def end_growth(self) -> None:

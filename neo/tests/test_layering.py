@@ -49,7 +49,7 @@ MAY_IMPORT = {
     'neo.inspection': BASE | {'neo.client', 'neo.jobs', 'neo.inspection'},
     'neo.backup': BASE | {'neo.client', 'neo.jobs', 'neo.cli', 'neo.history', 'neo.backup', *FILES},
     'neo.copying': BASE | {'neo.client', 'neo.jobs', 'neo.cli', 'neo.history', 'neo.backup',
-                           'neo.copying', 'neo.disk', 'neo.inspection'},
+                           'neo.copying', 'neo.disk', 'neo.inspection', 'neo.saved_files'},
     'neo.standby': BASE | {'neo.client', 'neo.history', 'neo.runtime', 'neo.standby', 'neo.disk'},
     'neo.local': BASE | {'neo.runtime', 'neo.local', 'neo.disk', 'neo.variables'},
     'neo.configuration': LIBRARY - {'neo.setup', 'neo.commands', 'neo.copying', 'neo.restoring'},

@@ -13,7 +13,8 @@ import ZConfig
 
 from ...client.environment import RELSTORAGE_READ_ONLY
 from ...disk import is_file
-from ...history.errors import MigrationError
+from ...history.errors import MigrationError, reason
+from ...saved_files import configuration_text
 from .sections import Section, parse
 
 PREFIX = 'zconfig:'
@@ -51,10 +52,12 @@ class ZopeFile:
         if not is_file(path):           # a pipe can be read only once
             return None
         try:
-            lines = Path(path).read_text().split('\n')
+            lines = configuration_text(Path(path).read_bytes()).split('\n')
             sections = parse(lines)
-        except (OSError, ValueError):
-            return None                 # ZConfig will say what is wrong with it
+        except OSError as error:
+            raise MigrationError(reason(error)) from error
+        except ValueError as error:
+            raise MigrationError('%s: %s' % (path, error)) from error
         databases = [section for section in sections if section.kind == 'zodb_db']
         if not databases:
             return None

@@ -222,7 +222,7 @@ def _adopt_settings(site: Site, state: Changeover, machines: list[Installed]) ->
     found = {machine.host: _settings_of(machine, site.layout.backup) for machine in machines}
     path = site.out / settings.DIRECTORY / CONF
     if state.read:
-        text = path.read_text()
+        text = path.read_text(encoding='utf-8')
     else:
         for sections in found.values():
             for header, values in sections.items():
