@@ -172,9 +172,13 @@ def without_ipv6(settings: Layer) -> list[str]:
             if key in settings and settings[key].text.startswith('0.0.0.0') and has_only_ipv6()]
 
 
+def _is_mysql(key: str, text: str) -> bool:
+    return key == 'database' and adapter_of(None, text) == 'MySQL'
+
+
 def _password(key: str, text: str) -> tuple[int, int]:
     """Return where the password of a MySQL database string starts and ends, or (0, 0)."""
-    if key != 'database' or adapter_of(None, text) != 'MySQL':
+    if not _is_mysql(key, text):
         return 0, 0
     from ..storage.engine.mysql.mysql_server import DATABASE
     found = DATABASE.fullmatch(text) or re.match('[^:]*:(?P<password>.*)@', text, re.S)
@@ -184,8 +188,10 @@ def _password(key: str, text: str) -> tuple[int, int]:
 def without_password(key: str, text: str) -> str:
     if key == 'alert-command' and text != 'none':
         return '(not shown: it may contain a token)'
-    start, end = _password(key, text)
-    return text[:start] + '***' * bool(end) + text[end:]
+    if not _is_mysql(key, text):
+        return text
+    from ..storage.engine.mysql.mysql_server import masked
+    return masked(text)
 
 
 # -- the layers ---------------------------------------------------------------------------------

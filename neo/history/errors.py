@@ -6,7 +6,7 @@ from contextlib import contextmanager
 from ..cluster.formatting import printable
 
 NO_BLOB_DIR = 'the source has blobs: specify the blob directory with --blob-dir'
-_PASSWORD = re.compile(r'(?<=://)([^\s:/@]*):[^\s/]*@')
+_PASSWORD = re.compile(r'(?<=://)([^\s:/@]*):(?!\d+/)\S*@')
 
 
 class MigrationError(Exception):

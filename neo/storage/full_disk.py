@@ -27,6 +27,7 @@ from .replication.watermarks import Cells
 
 SPACE = 'space'                 # timer
 PACKED = 'p'                    # ZODB's status of a transaction that a pack has made
+NOT_PROBED = 'the free disk space is unknown, because ?probe=yes does not work (%s)'
 
 
 def _advice(space: DiskSpace, wanted: int) -> str:
@@ -143,6 +144,8 @@ class Space:
         self.reports.measured(space)
         self._conditions.lost_files(node.engine.lost_files())
         self._conditions.database_refuses(read_only_server() if node.engine.is_read_only else None)
+        if failure := node.engine.probe_failure:
+            self._conditions.update('probe', NOT_PROBED % failure)
         if self.full and self.may_replicate():
             if self._cells.complete:
                 self._on_room()

@@ -125,6 +125,7 @@ class Engine(ABC):
     may_use_files = False   # for large values, which NEO 2.2 would not find; the storage sets it
     has_dropped = False     # `release` has work, at the latest after the next commit
     is_read_only = False    # the server refused writes when last asked: they wait as for a lock
+    probe_failure = ''      # why the free space is unknown, although it was to be measured
     trims_log = False       # set it to have the next commit release the space of a long log
     pack_lacks = 0          # bytes for which a pack has found no space; its caller resets this
 

@@ -1,18 +1,23 @@
 """What the other engines do not have: a server, its settings and its failures."""
 import os
 import pwd
+import re
 import signal
 import subprocess
 import time
-from contextlib import closing
+from contextlib import closing, suppress
 from importlib import metadata as packages
 from itertools import product
 from pathlib import Path
+from urllib.parse import quote
 from uuid import uuid4
 
 import pytest
 
 from neo.cluster.placement import Placement
+from neo.configuration.conf_syntax import one_line
+from neo.configuration.option_sources import without_password
+from neo.history.errors import without_passwords
 from neo.local.ports import Port
 from neo.protocol.checksum import checksum
 from neo.protocol.limits import MiB
@@ -20,8 +25,8 @@ from neo.protocol.types import MAX_ID, Pack
 from neo.storage import engine as adapters
 from neo.storage.engine.interface import EngineError
 from neo.storage.engine.mysql import mysql_probe, mysql_server, mysql_space
-from neo.storage.engine.mysql.mysql import MysqlEngine
-from neo.storage.engine.mysql.mysql_server import describe, parse
+from neo.storage.engine.mysql.mysql import MysqlEngine, public
+from neo.storage.engine.mysql.mysql_server import Server, describe, parse
 from neo.storage.engine.sql import schema
 from neo.tests.servers.mariadb import ROCKSDB, MariaDB
 
@@ -46,6 +51,11 @@ def database(server):
 @pytest.mark.parametrize('text, expected', [
     ('neo:secret@db', ('neo', 'secret', 'db', None, None, 3306)),
     ('neo:se:cr?et@db', ('neo', 'se:cr?et', 'db', None, None, 3306)),
+    ('neo:se%40cr%25et%zz@db', ('neo', 'se@cr%et%zz', 'db', None, None, 3306)),
+    ('neo:my@secret?x@db', ('neo', 'my@secret?x', 'db', None, None, 3306)),
+    ('neo:my@secret/x@db@host', ('neo', 'my@secret/x', 'db', None, 'host', 3306)),
+    ('neo:my@secret/x@db/my.sock', ('neo', 'my@secret/x', 'db', '/my.sock', None, 3306)),
+    ('neo@db/run/my@1.sock', ('neo', '', 'db', '/run/my@1.sock', None, 3306)),
     ('neo@db/run/my.sock', ('neo', '', 'db', '/run/my.sock', None, 3306)),
     ('neo:secret@db@host', ('neo', 'secret', 'db', None, 'host', 3306)),
     ('neo:secret@db@[::1]:33', ('neo', 'secret', 'db', None, '::1', 33)),
@@ -54,7 +64,28 @@ def database(server):
 def test_databases(text, expected, monkeypatch):
     monkeypatch.delenv(mysql_server.PASSWORD, raising=False)
     found = parse(text)
-    assert found[:-1] == expected and 'secret' not in describe(found)
+    assert found[:6] == expected and 'secret' not in describe(found)
+
+
+@pytest.mark.parametrize('ending', ['@localhost?timeout=1', '@db/nowhere', '@db?bad=1', '@'])
+@pytest.mark.parametrize('password', ['one@two', 'one@two?six', 'one@two/six', 'one:two@@six'])
+def test_no_message_shows_a_part_of_a_password(password, ending):
+    text = 'neo:' + password + ending
+    shown = [without_password('database', text), one_line('unrecognized arguments: ' + text),
+             without_passwords('mysql://' + text)]
+    with suppress(EngineError):
+        shown.append(text.replace(public(text)[1], ''))     # by ps
+    with pytest.raises(EngineError) as raised:
+        Server(parse(text)._replace(host=None, socket='/nowhere'))
+    assert not re.search('one|two|six', ' '.join([*shown, str(raised.value)]))
+
+
+def test_a_password_with_any_characters_opens_the_database(server):
+    password = 'a@b?c/d%41:e\N{EURO SIGN}'
+    database = server.new_database()
+    server.execute("CREATE USER odd@localhost IDENTIFIED BY '%s'" % password,
+                   'GRANT ALL ON %s.* TO odd@localhost' % parse(database).name)
+    MysqlEngine(database.replace('root', 'odd:' + quote(password), 1)).close()
 
 
 def test_a_password_of_the_environment(monkeypatch):

@@ -239,6 +239,18 @@ def test_a_server_that_takes_no_more_connections_ends_no_storage(small: Any, dat
         assert not space.promise(3, 400 * MiB, 1, False)        # what was found still counts
 
 
+@pytest.mark.release
+def test_a_server_that_requires_primary_keys_is_probed(tmp_path: Any) -> None:
+    """Each kind of server ignores the option of the other.  tools/mysql runs this with MySQL."""
+    options = '--loose-sql-require-primary-key', '--loose-innodb-force-primary-key'
+    with SmallServer(tmp_path, Elsewhere, *options) as small:
+        database = small.server.new_database()
+        small.leave(FULL)
+        with closing(MysqlEngine(database + '?probe=yes')) as engine:
+            assert not engine.probe_failure
+            assert engine.space() is not None
+
+
 def test_probes_are_asked_for_and_not_logged(tmp_path: Any, caplog: Any) -> None:
     with SmallServer(tmp_path, Elsewhere, '--log-bin', '--sync-binlog=1') as small:
         database = small.server.new_database()
@@ -253,5 +265,6 @@ def test_probes_are_asked_for_and_not_logged(tmp_path: Any, caplog: Any) -> None
         small.server.execute('CREATE USER neo@localhost', 'GRANT ALL ON neo1.* TO neo@localhost')
         engine = MysqlEngine(database.replace('root', 'neo', 1))
         assert engine.space() is None and commit(engine, 1)
+        assert 'may not set sql_log_bin' in engine.probe_failure
         assert 'may not set sql_log_bin' in caplog.text and 'when the disk is full' in caplog.text
         engine.close()

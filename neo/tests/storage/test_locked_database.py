@@ -386,3 +386,10 @@ def test_an_older_client_does_not_stop_the_cluster_needlessly(script: Any, why: 
         stand_in.report(script.now)
         script.act()
         assert script.m.open and stand_in.serves
+
+
+def test_a_probe_that_does_not_work_is_reported(script: Any) -> None:
+    script.engine.probe_failure = 'no privilege'
+    script.node.space.refresh()
+    script.act()
+    assert 'does not work (no privilege)' in script.node.conditions.text

@@ -25,7 +25,7 @@ from . import half_loaded, mysql_probe, mysql_snapshots, mysql_space
 from .mysql_dialect import COMMENT, MysqlDialect
 from .mysql_locks import TRY_LOCK, Retry, refuses_writes
 from .mysql_server import (IMPATIENT, LOCK_TIMEOUT, PART, ROWS, Server, describe, is_read_only,
-                           parse)
+                           parse, secret_span)
 from .mysql_settings import check_kind, check_settings
 from .recent import Recent
 
@@ -112,6 +112,10 @@ class MysqlEngine(SqlEngine):
     @property
     def is_read_only(self):
         return self._server.is_read_only
+
+    @property
+    def probe_failure(self):
+        return self._space.probe_failure
 
     def snapshot_source(self):
         return 'MySQL', *self._source
@@ -531,8 +535,8 @@ def _create(server, engine):
 
 # -- as an adapter, see __init__.py -----------------------------------------------------------
 def public(database):
-    address = parse(database)
-    return describe(address), address.password
+    start, end = secret_span(database)
+    return describe(parse(database)), database[start:end]
 
 
 def open_engine(database, engine, wait, shared):

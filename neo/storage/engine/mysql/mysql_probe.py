@@ -16,6 +16,7 @@ ENGINES = {'MariaDB': 'MyISAM', 'MySQL': 'CSV'}
 CREATE = ("CREATE TABLE IF NOT EXISTS %s (data MEDIUMBLOB NOT NULL) ENGINE=%%s COMMENT='%s'"
           % (TABLE, COMMENT))
 EMPTY = 'TRUNCATE TABLE ' + TABLE
+NEEDS_KEY = 'SELECT @@sql_require_primary_key'
 STEP = 2 * MiB          # bytes of one statement: the precision of the result
 FILL = "INSERT INTO %s VALUES (REPEAT('%s', %d))" % (TABLE, 'x' * 256, STEP // 256)
 # Seconds for a statement that takes 2 ms.  Nothing is free for others while it waits for space.
@@ -38,7 +39,10 @@ def probe(address: Address, answered: Callable[[], None], size: int) -> int:
         # Otherwise a server without that engine uses InnoDB.
         server.execute("SET SESSION sql_mode = 'NO_ENGINE_SUBSTITUTION'")
         if server.execute('SELECT @@log_bin').fetchone()[0]:
-            _stop_logging(server)
+            # A server that cannot write its binary log hangs, and never empties the table.
+            _turn_off(server, 'sql_log_bin', 'has a binary log')
+        if server.kind == 'MySQL' and server.execute(NEEDS_KEY).fetchone()[0]:
+            _turn_off(server, 'sql_require_primary_key', 'requires primary keys')   # CSV has none
         return _measure(server, size)
     except server.Error as error:
         raise server.explain(error) from error
@@ -46,13 +50,12 @@ def probe(address: Address, answered: Callable[[], None], size: int) -> int:
         server.close()
 
 
-def _stop_logging(server: Server) -> None:
-    """Disable the binary log: a server that cannot write it hangs, and never empties the table."""
+def _turn_off(server: Server, variable: str, obstacle: str) -> None:
     try:
-        server.execute('SET SESSION sql_log_bin = 0')
+        server.execute('SET SESSION %s = 0' % variable)
     except server.Error as error:
-        raise EngineError('%s: the server has a binary log, and this user may not set sql_log_bin'
-                          % server.name) from error
+        raise EngineError('%s: the server %s, and this user may not set %s'
+                          % (server.name, obstacle, variable)) from error
 
 
 def _measure(server: Server, size: int) -> int:

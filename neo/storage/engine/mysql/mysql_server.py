@@ -14,7 +14,7 @@ import time
 from base64 import b64encode
 from collections import namedtuple
 from contextlib import ExitStack, suppress
-from urllib.parse import parse_qsl
+from urllib.parse import parse_qsl, unquote
 
 from ....protocol.limits import MAX_NAME, MiB
 from ....protocol.types import DatabaseServer
@@ -60,16 +60,20 @@ PART = MiB                              # of large data
 LEAST_PACKET = 8 * MiB
 ROWS = 1000                             # in one statement
 
+# After a password, an @ in the socket or in the settings belongs to that password.
 DATABASE = re.compile(
     r'(?:(?P<user>[^:@/?]+)(?::(?P<password>.*?))?@)?(?P<name>[^@:/?]+)'
-    r'(?:(?P<socket>/[^?]*)|@(?P<host>\[[^]]+\]|[^]:?@/[]+)(?::(?P<port>\d{1,5}))?)?'
-    r'(?:\?(?P<settings>.*))?')
+    r'(?:(?P<socket>/(?(password)[^?@]*|[^?]*))'
+    r'|@(?P<host>\[[^]]+\]|[^]:?@/[]+)(?::(?P<port>\d{1,5}))?)?'
+    r'(?:\?(?P<settings>(?(password)[^@]*|.*)))?')
+HIDDEN = '***'
 URL = re.compile(r'\w+://')             # which would be taken for a user and a password
 SETTINGS = {            # the query, as in ?driver=pymysql&durable=no, and what can be said there
     'driver': DRIVERS, 'durable': ('yes', 'no'), 'timeout': tuple(map(str, range(1, 3601))),
     'probe': ('yes', 'no'), 'ssl-ca': None, 'ssl-cert': None, 'ssl-key': None}
 
-Address = namedtuple('Address', 'user password name socket host port settings')
+# `is_ambiguous`: the name may be the end of a password with an unescaped @, and the host the name.
+Address = namedtuple('Address', 'user password name socket host port settings is_ambiguous')
 
 
 class TablesLocked(EngineError):
@@ -98,9 +102,31 @@ def parse(database):
     password = parts['password']
     return Address(
         parts['user'] or _user_of_process(),
-        os.environ.get(PASSWORD, '') if password is None else password, parts['name'],
+        os.environ.get(PASSWORD, '') if password is None else unquote(password), parts['name'],
         parts['socket'], parts['host'] and parts['host'].strip('[]'), int(parts['port'] or 3306),
-        settings)
+        settings, _is_ambiguous(found))
+
+
+def _is_ambiguous(found):
+    return found['password'] is not None and bool(found['host']) and not found['port']
+
+
+def secret_span(database):
+    """Return the start and the end of all that may be a password, or (0, 0)."""
+    found = DATABASE.fullmatch(database)
+    if found is None:
+        found = re.match('[^:]*:(?P<password>.*)@', database, re.S)
+    elif _is_ambiguous(found):
+        return found.start('password'), found.end('name')
+    return found.span('password') if found and found['password'] else (0, 0)
+
+
+def masked(database):
+    """Return the text with asterisks for all that may be a password."""
+    start, end = secret_span(database)
+    found = DATABASE.fullmatch(database)
+    count = 2 if found and _is_ambiguous(found) else int(bool(end))
+    return database[:start] + '@'.join([HIDDEN] * count) + database[end:]
 
 
 def _user_of_process():
@@ -121,6 +147,11 @@ def describe(address):
     """For messages: without the password."""
     where = address.socket or (address.host and '@%s:%d' % (address.host, address.port)) or ''
     return '%s@%s%s' % (address.user, address.name, where)
+
+
+def _unconfirmed(address):
+    """Return what may be shown until a server has accepted this address."""
+    return address._replace(name=HIDDEN) if address.is_ambiguous else address
 
 
 def _driver(settings):
@@ -259,7 +290,7 @@ class Server:
 
     def __init__(self, address, wait=0, answered=lambda: None):
         self.address = address
-        self.name, self.wait = describe(address), wait
+        self.name, self.wait = describe(_unconfirmed(address)), wait
         self.timeout = int(address.settings.get('timeout', TIMEOUT))
         self.wants_durability = address.settings.get('durable') != 'no'
         self._answered = answered
@@ -272,6 +303,7 @@ class Server:
         self.is_read_only = False       # for this account, when that was last seen
         self._connection = self._connect(_options(address, driver, self.timeout),
                                          time.monotonic() + wait)
+        self.name = describe(address)
         try:
             self._prepare()
         except BaseException as error:

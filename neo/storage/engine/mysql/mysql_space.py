@@ -82,6 +82,8 @@ Disk = Callable[[], tuple[int, int]]            # how many bytes are free, of ho
 class Promises:
     """What transactions will write; nothing is known of the disk."""
 
+    probe_failure = ''                  # why a probe that was asked for does not work
+
     def __init__(self) -> None:
         self.turn = 0                   # bytes that the next commit will have written
         self._promises: dict[int, int] = {}             # ttid -> bytes
@@ -372,16 +374,17 @@ def space_of(server: Server, address: Address, answered: Callable[[], None]) -> 
     execute = partial(patiently, server, _execute, address)
     if disk is not None:
         return ServerReserve(name, disk, size, execute)
+    unknown = Promises()
     why = '--database does not have ?probe=yes'
     if address.settings.get('probe') == 'yes':
         try:
             return ProbedReserve(name, partial(patiently, server, probe, address, answered), size,
                                  execute)
         except EngineError as error:
-            why = str(error)
+            why = unknown.probe_failure = str(error)
     LOGGER.warning('the free disk space on %s is unknown (%s). Monitor it: this storage exits'
                    ' when the disk is full (docs/install.md#a-full-disk)', host, why)
-    return Promises()
+    return unknown
 
 
 def _execute(address: Address, *statements: str) -> Any:
