@@ -27,11 +27,12 @@ def months_advice(text: str) -> str:
     return '. For %s, write %dd' % (count(number, unit), number * days)
 
 
-def ambiguity(text: str) -> str | None:
-    """Return a warning if this valid duration has the unit `m`, which people use for months too."""
-    found = re.fullmatch(r'0*([1-9][0-9]*) ?m', text)
-    return found and '%s means %s, not months%s; for minutes without this warning, write %smin' % (
-        text, count(int(found[1]), 'minute'), months_advice(text), found[1])
+def refuse_bare_m(text: str) -> None:
+    """Raise ValueError if this duration has the unit `m`, which people use for months too.  Call it
+    where a short period costs data."""
+    if found := re.fullmatch(r'0*([1-9][0-9]*) ?m', text):
+        raise ValueError('%r could mean minutes or months. For %s, write %smin%s' % (
+            text, count(int(found[1]), 'minute'), found[1], months_advice(text)))
 
 
 def period_words(seconds: int) -> str:

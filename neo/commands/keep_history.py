@@ -35,9 +35,6 @@ class SetKeepHistory(ClusterCommand):
 
     period: Period = policy_argument(KEEP_HISTORY)
 
-    def prepare(self) -> None:
-        self.period.confirm_minutes(self)
-
     def risks(self) -> Iterator[Risk]:
         kept = POLICY.words(self.period.seconds)
         text = 'with keep-history %s, all older revisions will be removed' % kept

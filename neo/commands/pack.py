@@ -223,9 +223,6 @@ class SetCollectEvery(ClusterCommand):
 
     period: Period = policy_argument(COLLECT_EVERY)
 
-    def prepare(self) -> None:
-        self.period.confirm_minutes(self)
-
     def risks(self) -> Iterator[Risk]:
         yield Risk(self._loss)
 

@@ -1,6 +1,5 @@
 """The options of neoserver, and the arguments that they give its nodes."""
 import os
-import re
 from argparse import Namespace
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -10,6 +9,7 @@ from urllib.parse import quote
 from ..cluster.addresses import (MASTER_PORT, USUAL_CLUSTER, advertisable, is_loopback,
                                  is_wildcard, parse, parse_list, readable)
 from ..cluster.table.blob_settings import SCHEME, parse_url
+from ..cluster.durations import refuse_bare_m
 from ..cluster.table.policies import KEEP_HISTORY, POLICIES
 from ..configuration import option_sources as sources
 from ..configuration import options as daemons
@@ -59,8 +59,7 @@ def retention(text: str) -> str:
 
 def history_period(text: str) -> str:
     POLICIES[KEEP_HISTORY].parse(text)
-    if re.fullmatch(r'\d+\s*m', text):          # nobody is there to confirm it
-        raise ValueError('%r could mean minutes or months: write 15min or 180d' % text)
+    refuse_bare_m(text)
     return text
 
 

@@ -1,13 +1,11 @@
 """The periods of policies, such as `7d`: as they are typed, and as they are shown."""
-import sys
 from argparse import ArgumentTypeError
 from collections.abc import Callable
 from typing import Any, NamedTuple
 
-from ...cli.confirmation import UNCHANGED, Declined, Flags, confirmed, is_terminal
-from ...cluster.durations import ambiguity, period_words, seconds_in
+from ...cluster.durations import period_words, refuse_bare_m, seconds_in
 from ...cluster.monitoring.summary import Data
-from ...cluster.table.policies import POLICIES
+from ...cluster.table.policies import COLLECT_EVERY, KEEP_HISTORY, POLICIES
 from .arguments import argument
 
 
@@ -16,23 +14,14 @@ class Period(NamedTuple):
     text: str
     seconds: int | None
 
-    def confirm_minutes(self, flags: Flags) -> None:
-        """Warn about minutes that may be meant as months, where a short period costs data.
-        On a terminal, ask.  Raises Declined."""
-        warning = ambiguity(self.text)
-        if warning is None:
-            return
-        print('neoctl: ' + warning, file=sys.stderr)
-        if flags.yes or flags.dry_run or not is_terminal():
-            return
-        if not confirmed('Do you mean %s?' % period_words(self.seconds or 0)):
-            raise Declined(UNCHANGED)
 
-
-def period_argument(parse: Callable[[str], int | None], metavar: str, help: str) -> Any:
+def period_argument(parse: Callable[[str], int | None], metavar: str, help: str,
+                    removes_data: bool) -> Any:
     """Declare a positional argument of type Period.  `parse` raises ValueError."""
     def period(text: str) -> Period:
         try:
+            if removes_data:
+                refuse_bare_m(text)
             return Period(text, parse(text))
         except ValueError as error:
             raise ArgumentTypeError(str(error)) from None
@@ -42,7 +31,8 @@ def period_argument(parse: Callable[[str], int | None], metavar: str, help: str)
 def policy_argument(name: str) -> Any:
     """The same for the value of this policy."""
     policy = POLICIES[name]
-    return period_argument(policy.parse, policy.syntax, 'such as ' + policy.example)
+    return period_argument(policy.parse, policy.syntax, 'such as ' + policy.example,
+                           removes_data=name in (KEEP_HISTORY, COLLECT_EVERY))
 
 
 def value_words(policy: Data) -> str:

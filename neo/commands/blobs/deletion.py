@@ -30,10 +30,8 @@ class SetBlobGrace(ClusterCommand):
     help = 'how long an object stays in the bucket after nothing needs it any more'
     destroys = 'unneeded objects in buckets, if the time is shortened'
 
-    period: Period = period_argument(_grace, 'DURATION', 'such as 7d, the default')
-
-    def prepare(self) -> None:
-        self.period.confirm_minutes(self)
+    period: Period = period_argument(_grace, 'DURATION', 'such as 7d, the default',
+                                     removes_data=True)
 
     def risks(self) -> Iterator[Risk]:
         yield Risk(self._loss)

@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from ...cli.confirmation import UNCHANGED, Declined, confirmed, is_terminal
-from ...cluster.durations import ambiguity
+from ...cluster.durations import refuse_bare_m
 from ...cluster.monitoring.summary import Data
 from ...cluster.table.policies import CHOSEN, KEEP_HISTORY, POLICIES
 from ...commands.base.arguments import argument, flag
@@ -106,10 +106,9 @@ def _period(text: str) -> str:
     """Check the period before the move begins, since it is later set without a question."""
     try:
         POLICIES[KEEP_HISTORY].parse(text)
+        refuse_bare_m(text)
     except ValueError as error:
         raise ArgumentTypeError(str(error))
-    if warning := ambiguity(text):
-        raise ArgumentTypeError(warning)
     return text
 
 

@@ -191,15 +191,3 @@ def test_consent_is_for_one_cluster(neoctl):
     for after in other, truncated:
         with pytest.raises(Declined):
             confirmed('all', one, after)
-
-
-def test_minutes_that_may_be_months(neoctl, terminal):
-    typed = 'set', 'blob-grace', '6m'
-    command_of(*typed).prepare()        # without a terminal
-    status, said = neoctl.run(*typed, terminal=terminal('no\n'))
-    assert status == 1 and 'not months' in said and 'nothing was changed' in said
-    assert 'Do you mean 6 minutes?' in said
-    assert 'months' not in neoctl.run('set', 'blob-grace', '6d', terminal=terminal('no\n')).output
-    for answer, *flags in ['yes\n'], ['no\n', '-y'], ['no\n', '-n']:
-        terminal(answer)
-        command_of(*typed, *flags).prepare()

@@ -152,7 +152,7 @@ def _correct_the_backup_directory(site: Site, move: str) -> None:
 
 
 def _repeat_with_more_history(site: Site, move: str) -> None:
-    for period, refusal in ('long', 'is not a value'), ('6m', 'not months'):
+    for period, refusal in ('long', 'is not a value'), ('6m', 'minutes or months'):
         output = site.on('db1', '! %s --keep-history %s' % (move, period))
         expect(refusal in output, output)
     expect('which is `90d`' in site.on('db1', move + ' --keep-history 1d'), 'a shortened period')

@@ -1,15 +1,10 @@
 """Durations as people type and read them."""
-import os
-import pty
-import subprocess
-import sys
 
 import pytest
 
 from neo.cluster.durations import period_words, seconds_in
 from neo.scripts import neobackup, neoctl
 
-from ..daemons import Cluster
 
 
 @pytest.mark.parametrize('typed, words', [
@@ -35,32 +30,9 @@ def test_a_backup_is_not_kept_for_minutes(capsys: pytest.CaptureFixture[str]) ->
     assert 'For 6 months, write 180d' in capsys.readouterr().err
 
 
-def on_a_terminal(address: str, typed: str, *arguments: str) -> tuple[str, int]:
-    ours, theirs = pty.openpty()
-    os.write(ours, typed.encode())
-    command = [sys.executable, '-m', 'neo.scripts.neoctl', '-a', address, *arguments]
-    try:
-        status = subprocess.call(command, stdin=theirs, stdout=theirs, stderr=theirs, timeout=60)
-        return os.read(ours, 1 << 16).decode(), status
-    finally:
-        os.close(ours)
-        os.close(theirs)
-
-
-@pytest.mark.release
-def test_minutes_in_settings_that_delete_data(capsys: pytest.CaptureFixture[str]) -> None:
-    with Cluster(admin=True) as cluster:
-        address = str(cluster.admin_port)
-        for name in 'keep-history', 'blob-grace', 'collect-every':
-            output, status = on_a_terminal(address, 'no\n', 'set', name, '6m')
-            assert status == 1 and 'Do you mean 6 minutes?' in output and 'write 180d' in output
-        assert '6 minutes' not in cluster.ctl('print', 'summary')[0]
-        for typed, arguments in ('yes\n', ['6m']), ('', ['-y', '6m']), ('', ['6min']):
-            output, status = on_a_terminal(address, typed, 'set', 'blob-grace', *arguments)
-            assert not status and 'blob-grace is 6 minutes' in output
-            assert ('Do you mean' in output) == bool(typed)
-        assert not neoctl.main(['-a', address, 'set', 'keep-history', '6m'])
-        output, errors = capsys.readouterr()
-        assert 'keep-history is 6 minutes' in output and '6 minutes, not months' in errors
-        assert 'keep-history 6 minutes' in cluster.ctl('print', 'summary')[0]
-        assert '"value": "6m"' in cluster.ctl('--json', 'print', 'summary')[0]
+@pytest.mark.parametrize('name', ['keep-history', 'blob-grace', 'collect-every'])
+def test_a_setting_that_removes_data_refuses_a_bare_m(name: str,
+                                                      capsys: pytest.CaptureFixture[str]) -> None:
+    with pytest.raises(SystemExit):
+        neoctl.main(['set', name, '-y', '6m'])
+    assert 'For 6 minutes, write 6min. For 6 months, write 180d' in capsys.readouterr().err
