@@ -127,12 +127,12 @@ class Activity:
             for storage in self.latest.storages]}
 
     def slow(self) -> list[Data]:
-        """Return the slow operations, newest first."""
+        """Return the slow operations, newest first.  The page needs no login, so this leaves out
+        the user and the description of a commit."""
         return [{'time': utc(slow.time), 'client': slow.client,
                  'seconds': short(slow.microseconds / 1e6),
                  'oid': None if slow.oid is None else '0x%016x' % slow.oid,
-                 'class': slow.class_name,
-                 'user': slow.user, 'description': slow.description, 'where': slow.where}
+                 'class': slow.class_name, 'where': slow.where}
                 for slow in sorted(self._slow, key=lambda slow: slow.time, reverse=True)]
 
     def history(self) -> Data:

@@ -56,7 +56,7 @@ function policy([name, it]) {
 }
 
 function operation(slow) {
-  const made = element('li'), what = slow.oid === null ? ['commit', slow.user, slow.description]
+  const made = element('li'), what = slow.oid === null ? ['commit']
     : ['read of ' + slow.oid.replace(/^0x0*(?=.)/, '0x'), slow.class]
   made.append(element('span', `${duration(slow.seconds)}: ${what.filter(Boolean).join(', ')}`),
               element('footer', `${slow.time}, ${slow.client}: ${slow.where}`))

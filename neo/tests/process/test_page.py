@@ -111,7 +111,7 @@ def test_names_are_text(browser: Browser) -> None:
 def test_text_from_users_reorders_no_line(pages: Pages, browser: Browser, user: str) -> None:
     """The characters of the line, except the user's right-to-left ones, go from left to right."""
     found = pages.status()
-    found['slow'] = [{'seconds': 1, 'oid': None, 'user': user, 'description': '12 ' + user,
+    found['slow'] = [{'seconds': 1, 'oid': '0x12', 'class': user + ', 12 ' + user,
                       'time': user, 'client': '34', 'where': user}]
     found['nodes'][0].update(name=user, condition='%s (56, %s): 78' % (user, user))
     browser.resize(1400)
@@ -248,10 +248,9 @@ def test_what_monitoring_asks(pages: Pages) -> None:
     found = pages.status()
     assert found['summary']['cluster'] == 'test' and len(found['nodes']) >= 5
     db = ZODB.DB(pages.cluster.client(slow_after=1e-9))
-    with db.transaction('<i>slow</i>') as connection:
+    with db.transaction() as connection:
         connection.root()['new'] = 1
-    wait_for(lambda: '<i>slow</i>' in [it['description'] for it in pages.status()['slow'] or ()],
-             'it is told what was slow', interval=.1)
+    wait_for(lambda: pages.status()['slow'], 'it is told what was slow', interval=.1)
     db.close()
     wait_for(lambda: (busy := pages.status()['activity']) and len(busy['storages']) == 3,
              'it is told how busy all storages are', interval=.1)
