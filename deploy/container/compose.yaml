@@ -11,8 +11,7 @@ x-cluster: &cluster
   NEO_MASTERS: master:10000
   # The admin node warns unless there is a backup of at most this age.
   NEO_BACKUP_MAX_AGE: ${BACKUP_MAX_AGE-26h}
-  # Only containers on the same network can reach the nodes.
-  NEO_INSECURE: "yes"
+  NEO_SECRET_FILE: /run/secrets/neo
   TMPDIR: /var/lib/neo
 
 x-storage: &storage
@@ -26,6 +25,7 @@ x-node: &node
   # If the build fails, no registry's image of that name may take its place.
   pull_policy: never
   read_only: true
+  secrets: [neo]
   # This is the only policy with which both Docker and Podman start a container after a reboot.
   restart: always
   stop_grace_period: 60s
@@ -86,6 +86,10 @@ services:
       test: curl --fail --silent --noproxy 127.0.0.1 http://127.0.0.1:9998/ready
       interval: 10s
       start_period: 60s
+
+secrets:
+  neo:
+    file: ./neo.secret
 
 volumes:
   master:

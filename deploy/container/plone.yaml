@@ -13,6 +13,8 @@ services:
     environment:
       NEO_CLUSTER: test
       NEO_MASTERS: master:10000
+      NEO_SECRET_FILE: /run/secrets/neo
+    secrets: [neo]
     ports: ["127.0.0.1:${PLONE_PORT:-8080}:8080"]
     # It holds only caches.
     volumes: ["plone:/data"]

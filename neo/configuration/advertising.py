@@ -8,6 +8,7 @@ from argparse import Namespace
 
 from ..cluster.addresses import is_loopback, is_wildcard, parse, readable
 from ..runtime.network.host_addresses import Address, resolve
+from ..runtime.network.listening import cannot_listen
 from .options import ADMIN, UsageError
 
 
@@ -55,15 +56,16 @@ def certified_host(options: Namespace) -> str:
 
 
 def is_private(options: Namespace) -> bool:
-    """Return whether only this machine can connect to the node.
+    """Return whether only this machine can connect to the node.  Raise ListenError if --bind does
+    not resolve: a moment later, it might resolve to any address.
 
     A master or storage that listens on the loopback interface and advertises another address is
     behind a forwarder.  An admin node may merely share `advertise` with the other nodes.
     """
     try:
         bound = [sockaddr[0] for _, sockaddr in resolve(options.bind, socket.AI_PASSIVE)]
-    except (OSError, UnicodeError):
-        return True                     # it cannot even listen
+    except (OSError, UnicodeError) as error:
+        raise cannot_listen(options.bind, error) from None
     if options.advertise and options.daemon != ADMIN:
         bound.append(address_of(options)[0])
     return all(map(is_loopback, bound))

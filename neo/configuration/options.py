@@ -97,7 +97,8 @@ OPTIONS = [
     Option('tls', None, choice(*STAGES), 'stage of enabling TLS on a running cluster: also `accept`'
            ' TLS, also `connect` with TLS, or allow `only` TLS',
            'accept|connect|only', default=ONLY),
-    Option('insecure', None, boolean, 'do not warn that other machines can connect without TLS'),
+    Option('insecure', None, boolean, 'run without TLS or a secret, although other machines can'
+           ' connect'),
     # One port serves one daemon.
     Option('http', None, page_address, 'address of the HTTP endpoints for metrics and health'
            ' checks, and of the status page on an admin node. A value in [DEFAULT] applies only to'

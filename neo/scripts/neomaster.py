@@ -7,7 +7,7 @@ from ..cluster.addresses import is_loopback, is_wildcard
 from ..cluster.placement import MODULO, RUN, RUNS
 from ..cluster.table.cluster_version import PREVIOUS
 from ..cluster.table.policies import NEW_CLUSTER
-from ..configuration import advertising
+from ..configuration import advertising, container_volume
 from ..configuration.options import MASTER, UsageError, ask
 from ..master.leading.state import State, StateError
 from ..master.node import Master
@@ -24,6 +24,7 @@ def check(options):
                                      or is_wildcard(advertising.address_of(options)[0])):
         advertising.check_listed(options)
     if options.state is not None:
+        container_volume.check(os.path.dirname(os.path.realpath(options.state)))
         check_writable('--state', options.state)
         if not os.path.exists(options.state):
             ask(options)

@@ -6,7 +6,7 @@ from pathlib import Path
 
 from ..cli.confirmation import Declined, guard
 from ..cluster.table import earlier_backup
-from ..configuration import advertising
+from ..configuration import advertising, container_volume
 from ..configuration.conf_syntax import read_password
 from ..configuration.options import STORAGE, UsageError, ask, default_database
 from ..protocol.types import Note
@@ -35,6 +35,8 @@ def check(options):
     if options.database_password_file is not None:
         use_password_file(options)
     resetting = options.reset and not options.check_config
+    if not options.reset and engine.adapter_of(options.adapter, options.database) == 'SQLite':
+        check_volume(options.database)
     if (resetting or options.check_config) and 'wait' not in options.given:
         options.wait = 0
     cluster = _cluster_of(options, resetting)
@@ -47,6 +49,15 @@ def check(options):
         engine.check_complete(options.adapter, options.database)
     if resetting:
         return reset(options, shown, cluster)
+
+
+def check_volume(database: str) -> None:
+    """Refuse an SQLite database that would be lost with its container."""
+    from ..storage.engine.sqlite import large_files, sqlite
+    path, _ = sqlite.parse(database)
+    # Even if the file itself is mounted, the latest commits are in a log beside it.
+    container_volume.check(os.path.dirname(path))
+    container_volume.check(path + large_files.SUFFIX)
 
 
 def reset(options, shown: str, cluster: str | None) -> int:

@@ -27,7 +27,7 @@ from ..server import memory, notices, settings
 from ..server.group import in_effect
 from ..server.settings import Backup, Settings
 from ..server.supervisor import Mains, Supervisor
-from ..server.volume import Volume
+from ..server.volume import DATABASE, Volume
 from ..storage.engine.interface import is_damage
 from . import neoadmin, neomaster, neostorage
 from .arguments import keep_private
@@ -73,6 +73,7 @@ def serve(given: Namespace) -> int:
 
 
 def _open_volume(found: Settings) -> Volume:
+    neostorage.check_volume(os.path.join(found.directory, DATABASE))
     keep_private()
     volume = Volume(found.directory)
     if os.path.exists(found.directory):

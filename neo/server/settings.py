@@ -11,6 +11,7 @@ from ..cluster.addresses import (MASTER_PORT, USUAL_CLUSTER, advertisable, is_lo
 from ..cluster.table.blob_settings import SCHEME, parse_url
 from ..cluster.durations import refuse_bare_m
 from ..cluster.table.policies import KEEP_HISTORY, POLICIES
+from ..configuration import exposure
 from ..configuration import option_sources as sources
 from ..configuration import options as daemons
 from ..configuration.conf_syntax import UsageError
@@ -192,7 +193,7 @@ class Settings:
 
 
 def read(given: Namespace) -> tuple[Settings, list[str]]:
-    """Return the settings, and hints about probable mistakes.  Raises UsageError or
+    """Return the settings, and hints about probable mistakes.  Raises UsageError, ListenError or
     ProtectionError.  It removes its own variables, so that the nodes get only the others."""
     host = sources.host_of(None)
     found = sources.Settings(host, sources.command_line(given, KEYS))
@@ -210,6 +211,7 @@ def read(given: Namespace) -> tuple[Settings, list[str]]:
     for daemon in MASTER, STORAGE, ADMIN:
         options = daemons.read(daemon, '', settings.arguments(daemon))
         protection(options.ca, options.cert, options.key, options.secret_file, options.tls or ONLY)
+        exposure.check(options)
     return settings, hints
 
 
@@ -251,13 +253,6 @@ def _complete(values: dict[str, Any]) -> Settings:
     bind, host = _addresses(values['bind'], values['advertise'])
     http = parse(values['http'] or '127.0.0.1', bind[1] + TO_PAGE)
     credentials = {key: os.path.abspath(values[key]) for key in sources.CREDENTIALS if values[key]}
-
-    exposed = [name for name in (host, bind[0], http[0]) if not is_loopback(name)]
-    if exposed and not (credentials or values['insecure']):
-        raise UsageError('anyone who reaches %s could read and change all data. Set NEO_SECRET_FILE'
-                         ' to a file with a secret, such as the output of `openssl rand -hex 16`,'
-                         ' or use TLS. If all who can reach it are trusted, set NEO_INSECURE=yes'
-                         % exposed[0])
     return Settings(directory, values['cluster'] or USUAL_CLUSTER, bind, host,
                     _masters(values['masters'], (host, bind[1])), http, credentials,
                     bool(values['insecure']), _backup(values, directory), values['keep-history'],

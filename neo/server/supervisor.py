@@ -29,7 +29,7 @@ from .outage import Outage
 from .programs import HUNG, Node, Program
 from .requests import Caller, Listener
 from .settings import Settings
-from .volume import STATE, Volume, is_mounted
+from .volume import STATE, Volume
 
 TICK = .2                       # seconds between two looks at the children
 QUIET_TICK = 2.0                # … while only a signal, a report or a request can bring work
@@ -181,14 +181,9 @@ class Supervisor:
             self._log(INFO, 'NEO_MASTERS has changed: the other servers are added once all answer')
         elif settings.own not in settings.masters:
             self._log(INFO, 'it creates no cluster, because NEO_MASTERS names only other servers')
-        if control.is_container():
-            if is_loopback(settings.host):
-                self._log(WARNING, 'other containers cannot connect: set NEO_ADVERTISE to the name'
-                          ' of this service')
-            paths = self._volume.path, *self._volume.path.parents[:-1]
-            if not any(is_mounted(str(path)) for path in paths):
-                self._log(WARNING, 'the data will be lost with this container: mount a volume at %s'
-                          % settings.directory)
+        if control.is_container() and is_loopback(settings.host):
+            self._log(WARNING, 'other containers cannot connect: set NEO_ADVERTISE to the name of'
+                      ' this service')
 
     # -- the children -----------------------------------------------------------------------------
     def _advance_clock(self) -> None:

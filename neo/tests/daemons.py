@@ -79,6 +79,7 @@ class Cluster(LocalCluster):
         self.replicated = storages == replicas + 1
         if not self.replicated:
             placement = placement or MODULO
+        self._is_insecure = network is not None and not tls
         self._clients = []
         self.options = {}               # of clients, unless they are given others
         self.others = []                # processes to be ended with the cluster
@@ -103,6 +104,11 @@ class Cluster(LocalCluster):
             return {'spawn': spawn}
         return {'host': network.operator.host, 'spawn': network.operator.spawn,
                 'machines': network.hosts}
+
+    def daemon(self, command, name, *options, machine=None):
+        if self._is_insecure:
+            options += '--insecure',
+        return super().daemon(command, name, *options, machine=machine)
 
     def database(self, number):
         return self._served.get(number) or super().database(number)

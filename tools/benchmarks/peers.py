@@ -23,6 +23,7 @@ sys.path.insert(0, str(ROOT))
 
 from . import launch  # noqa: E402
 
+from neo.cluster.addresses import is_loopback  # noqa: E402
 from neo.cluster.nodes.roles import NODE, OPERATOR  # noqa: E402
 from neo.cluster.table.partition_table import PartitionTable  # noqa: E402
 from neo.local.cluster import LocalCluster  # noqa: E402
@@ -334,6 +335,9 @@ class Cluster(WatchedCluster):
         super().__init__(*args, spawn=Spawn(root, on_storage_host), **options)
         for storage in self.storages:
             storage.arguments += storage_options
+        if not is_loopback(self.here.host):     # on the benchmark's own network
+            for daemon in self.daemons:
+                daemon.arguments += ['--insecure']
         self.neoctl = [sys.executable, str(root / 'neoctl'), '-a', str(self.admin_port),
                        *as_options(self.tls)]
 

@@ -29,9 +29,13 @@ def listen(host: str, port: int) -> tuple[list[socket.socket], int]:
                 return _bind_all(candidates, port)
         return _bind_all(candidates, port)
     except (OSError, OverflowError, UnicodeError) as error:
-        raise ListenError('cannot listen on %s: %s' % (
-            readable((host, port)), getattr(error, 'strerror', None) or error),
-            in_use=getattr(error, 'errno', None) == errno.EADDRINUSE)
+        raise cannot_listen((host, port), error)
+
+
+def cannot_listen(address: tuple[str, int], error: Exception) -> ListenError:
+    reason = getattr(error, 'strerror', None) or error
+    return ListenError('cannot listen on %s: %s' % (readable(address), reason),
+                       in_use=getattr(error, 'errno', None) == errno.EADDRINUSE)
 
 
 def listen_locally(name: str) -> socket.socket:

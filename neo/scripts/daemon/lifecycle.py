@@ -5,7 +5,7 @@ import resource
 from contextlib import suppress
 
 from ...cluster.addresses import readable
-from ...configuration import advertising
+from ...configuration import advertising, exposure
 from ...configuration.options import ADMIN, JSON, UsageError, defaults_of, one_line, read
 from ...master.leading.state import StateError
 from ...own_version import __version__
@@ -23,7 +23,6 @@ from ..arguments import keep_private
 from . import metrics, renamed_host, standby
 from .certificate_watch import CertificateWatch
 from .checks import check_http, check_surroundings
-from .insecure_warning import exposed
 
 
 def run_daemon(daemon, description, arguments, check, make, listen=metrics.listen,
@@ -45,6 +44,8 @@ def run_daemon(daemon, description, arguments, check, make, listen=metrics.liste
         if daemon != ADMIN:
             renamed_host.check(options)
         status = check(options)
+        if status is None:
+            exposure.check(options)
         if options.check_config:
             remarks = check_surroundings(options)
             remarks += doubts(options, secured)
@@ -100,9 +101,6 @@ def _serve(options, make, listen, readers, secured, failed):
         if options.advertise:
             node.log('listening on %s', readable(bound))
         node.protection = protection_of(options)
-        warning = exposed(options)
-        if warning:
-            node.log('%s', warning, level=logging.WARNING)
         CertificateWatch(node, secured, advertising.certified_host(options), log,
                          lambda: standby.warnings(options))
         manager = ServiceManager(loop, node)
@@ -120,7 +118,7 @@ def doubts(options, secured):
     """What an operator should know of who may connect."""
     kind = NodeKind[options.daemon.removeprefix('neo').upper()]
     found = [secured.warning(advertising.certified_host(options), kind)] if secured else []
-    return [*filter(None, [*found, *standby.warnings(options), exposed(options)])]
+    return [*filter(None, [*found, *standby.warnings(options)])]
 
 
 def protection_of(options):
@@ -130,7 +128,7 @@ def protection_of(options):
     if options.ca is not None:
         return {ACCEPT: Protection.ACCEPTS, CONNECT: Protection.CONNECTS}.get(
             options.tls, Protection.TLS)
-    return Protection.OPEN if exposed(options) else Protection.TRUSTED
+    return Protection.TRUSTED
 
 
 def _release(node, manager, supervisor):

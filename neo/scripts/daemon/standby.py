@@ -5,6 +5,7 @@ from argparse import Namespace
 from collections.abc import Callable
 from threading import Thread
 
+from ...configuration import container_volume
 from ...configuration.options import UsageError
 from ...runtime.security import validity
 from ...runtime.security.protection import ProtectionError, protection
@@ -23,6 +24,8 @@ def check(options: Namespace) -> None:
     directory = options.rescue_dir
     if directory is not None and not (os.path.isdir(directory) and os.access(directory, os.W_OK)):
         raise UsageError('--rescue-dir: %s is not a writable directory' % directory)
+    if given:                           # it may get the only copy of some transactions
+        container_volume.check(directory or '.')
 
 
 def warnings(options: Namespace) -> list[str]:

@@ -101,6 +101,18 @@ def test_ports_are_published_only_on_loopback(name: str) -> None:
     assert {port.split(':')[0] for port in ports} == {'127.0.0.1'}
 
 
+@pytest.mark.parametrize('name', ['compose.yaml', 'plone.yaml'])
+def test_each_service_has_the_secret(name: str) -> None:
+    assert load('compose.yaml')['secrets'] == load('stack.yaml')['secrets']
+    for service in load(name)['services'].values():
+        assert service['environment']['NEO_SECRET_FILE'] == '/run/secrets/neo'
+        assert service['secrets'] == ['neo']
+
+
+def test_the_image_creates_no_anonymous_volume() -> None:
+    assert not instructions(DEPLOY / 'container/Containerfile', 'VOLUME')
+
+
 def test_checkouts_share_no_volumes_and_no_images() -> None:
     assert load('compose.yaml')['name'].startswith('${COMPOSE_PROJECT_NAME:?')
     for name in 'compose.yaml', 'plone.yaml':

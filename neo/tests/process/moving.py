@@ -105,7 +105,7 @@ class Scenario:
         cluster, old = self.cluster, self.third.number
         master, storage = cluster.master_daemons[2], cluster.storages[2]
         cluster.process('foreign', 'neo.scripts.neomaster', '-c', 'other', '-b', '0.0.0.0',
-                        machine=self.foreign).wait_up()
+                        '--insecure', machine=self.foreign).wait_up()
         self.network.cut([(self.third, other) for other in self.network.others(self.third)])
         cluster.kill(master, storage)
         self.network.move({self.third: 30, self.foreign: old})

@@ -200,13 +200,6 @@ def test_a_log_file_leaves_stderr_alone(tmp_path, free):
         assert log.stat().st_mode & 0o007 == 0
 
 
-def test_who_listens_everywhere_without_tls_is_warned(tmp_path, free):
-    arguments = '-c', 'test', '-b', free().replace('127.0.0.1', '0.0.0.0'), '-m', free()
-    with running(tmp_path, 'neoadmin', *arguments) as process:
-        wait_for(lambda: 'no primary master' in process.log(), 'it has started')
-        assert 'WARNING anyone can connect to 0.0.0.0' in process.log()
-
-
 # -- a whole cluster --------------------------------------------------------------------------
 @pytest.fixture
 def cluster(tmp_path):

@@ -72,8 +72,6 @@ def test_other_tests_are_not_concerned():
     try:
         with Cluster(network=network, admin=True) as cluster:
             cluster.wait_state('RUNNING')
-            for daemon in cluster.daemons:      # each time that it starts
-                cluster.wait_log(daemon, 'WARNING anyone can connect to ')
     finally:
         network.close()
     with Cluster(admin=True) as cluster:

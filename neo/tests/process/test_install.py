@@ -230,6 +230,7 @@ def started(machine: Machine, number: int, spawn: object) -> list[Process]:
     machine.changes.update({r'(?<=bind = )10\.0\.0\.1': ADDRESS % number,
                             r'\b10\.0\.0\.': network})
     machine.write('/etc/neo/neo.conf on 10.0.0.1')
+    (machine.root / 'etc/neo/secret').write_text('5e' * 16)
     processes = []
     for unit in UNITS:
         command = re.search(r'^ExecStart=(.*)', machine.placed(unit.read_text()), re.M)
@@ -278,8 +279,9 @@ def test_three_machines() -> None:
             running.append(started(machine, number, host.spawn))
 
         def summary(number: int) -> str:
-            """As neoctl prints it there, without any option."""
-            ctl = Process('neoctl', 'neo.scripts.neoctl', ['print', 'summary'],
+            """As neoctl prints it there."""
+            conf = machines[number].root / 'etc/neo/neo.conf'
+            ctl = Process('neoctl', 'neo.scripts.neoctl', ['-f', conf, 'print', 'summary'],
                           machines[number].root, network.hosts[number].spawn)
             before = len(ctl.log())
             ctl.start().wait()
@@ -288,7 +290,8 @@ def test_three_machines() -> None:
         wait_for(lambda: 'may_lose   any 1 storage, any 1 machine' in summary(0),
                  'all are there', interval=.1)
         masters = ' '.join('%s:10000' % host.host for host in network.hosts)
-        with closing(ZODB.DB(Storage(masters, 'test'))) as db:
+        secret = machines[0].root / 'etc/neo/secret'
+        with closing(ZODB.DB(Storage(masters, 'test', secret_file=secret))) as db:
             for process in running[0]:
                 process.signal(signal.SIGKILL)
             with db.transaction() as connection:

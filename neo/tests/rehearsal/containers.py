@@ -39,10 +39,10 @@ def rehearse(lab: Lab) -> None:
 
 
 def _try_a_cluster(compose: Compose) -> None:
-    name, start, show = compose.lab.manual.block(PAGE, 'Compose')
+    name, secret, start, show = compose.lab.manual.block(PAGE, 'Compose')
     refusal = compose.run('podman-compose down -v 2>&1 || true')
     expect('into the file .env' in refusal, 'a checkout without a project name says ' + refusal)
-    compose.type(*compose.lab.adapt([name], {'neo$(date +%s)': 'container'}), start)
+    compose.type(*compose.lab.adapt([name], {'neo$(date +%s)': 'container'}), secret, start)
     compose.expect_status('"why": "no backup is known"')
     summary = compose.type(show)
     expect('RUNNING' in summary and 'any 1 storage, no machine' in summary, summary)

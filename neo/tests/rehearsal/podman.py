@@ -27,10 +27,13 @@ log_driver = "k8s-file"
 cgroup_manager = "cgroupfs"
 events_logger = "file"
 '''
-# Podman's overlays cannot be written to the machine's disk, which is an overlay itself.
+# Podman's overlays cannot be written to the machine's disk, which is an overlay itself.  Its
+# volumes are on that disk, because NEO refuses to keep data in memory.
 MOUNTS = '''
 mkdir -p /var/lib/containers
 mount -t tmpfs -o mode=755 tmpfs /var/lib/containers
+mkdir -p /var/lib/volumes /var/lib/containers/storage/volumes
+mount --bind /var/lib/volumes /var/lib/containers/storage/volumes
 unshare --cgroup mount -t cgroup2 cgroup2 /sys/fs/cgroup
 mount -o remount,bind,ro /sys/fs/cgroup
 '''
@@ -59,7 +62,7 @@ class Podman:
     """`layers` add files to the machine's disk."""
 
     def __init__(self, lab: Lab, layers: Sequence[Path] = ()) -> None:
-        lab.substitute('Podman runs as root, without cgroups, and keeps its volumes in memory')
+        lab.substitute('Podman runs as root, without cgroups, and keeps its images in memory')
         lab.substitute("a loop starts Podman's health checks, instead of systemd's timers")
         lab.substitute(DEBIAN + ' is a debootstrap tree')
         lab.substitute(python_image.SUBSTITUTION)

@@ -4,10 +4,9 @@ from typing import Any
 
 import pytest
 
-from neo.configuration import advertising
-from neo.configuration.options import ADMIN, MASTER, STORAGE, read
+from neo.configuration import advertising, exposure
+from neo.configuration.options import ADMIN, MASTER, STORAGE, UsageError, read
 from neo.scripts import neomaster, neostorage
-from neo.scripts.daemon.insecure_warning import exposed
 
 MAINS = {MASTER: neomaster.main, STORAGE: neostorage.main}
 THREE = '-m a:10000,b:10000,c:20000 '
@@ -74,6 +73,9 @@ def test_a_wrong_value_gets_one_line(daemon: str, arguments: str, said: str, tmp
 def test_who_can_connect(daemon: str, arguments: str, exposed_at: str | None,
                          certified: str) -> None:
     options = parsed(daemon, arguments)
-    warning = exposed(options)
-    assert (warning and warning.split()[4]) == exposed_at
+    if exposed_at is None:
+        exposure.check(options)
+    else:
+        with pytest.raises(UsageError, match='anyone who reaches %s could' % exposed_at):
+            exposure.check(options)
     assert advertising.certified_host(options) == certified

@@ -12,13 +12,10 @@ from neo import __version__
 from neo.configuration import options
 from neo.configuration.options import ADMIN, DAEMONS, MASTER, STORAGE, UsageError, read
 from neo.master.leading.state import State
-from neo.protocol.types import Protection
 from neo.runtime.daemon.statefile import StateFile
 from neo.runtime.network.listening import ListenError
 from neo.scripts import neoadmin, neomaster, neostorage
 from neo.scripts.daemon import checks
-from neo.scripts.daemon.insecure_warning import exposed
-from neo.scripts.daemon.lifecycle import protection_of
 from neo.storage import engine
 from neo.storage.engine.interface import EngineError
 
@@ -529,17 +526,6 @@ def test_what_is_worth_knowing(tmp_path):
             address + ' is in use, possibly by this daemon']
     assert checks.check_surroundings(parsed(ADMIN, *arguments)) == []
     assert not log.exists()
-
-
-@pytest.mark.parametrize('arguments, is_exposed', [
-    ([], False), (['-b', 'localhost'], False), (['-b', '[::1]'], False), (['-b', '0.0.0.0'], True),
-    (['-b', '[::]:1'], True), (['-b', '192.0.2.1'], True),
-    (['-b', '192.0.2.1', '--insecure'], False),
-    (['-b', '192.0.2.1', '--ca', 'a', '--cert', 'b', '--key', 'c'], False),
-    (['-b', 'no-such-host.invalid'], False)])
-def test_who_can_be_reached_without_tls_is_warned(arguments, is_exposed):
-    given = parsed(STORAGE, *BASE, *arguments)
-    assert bool(exposed(given)) == (protection_of(given) == Protection.OPEN) == is_exposed
 
 
 # -- help -----------------------------------------------------------------------------------------

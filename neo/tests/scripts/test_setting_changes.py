@@ -6,6 +6,7 @@ from typing import Any
 
 import pytest
 
+from ...configuration import exposure
 from ...configuration.conf_syntax import UsageError, check_keys
 from ...configuration.options import KEYS, OPTIONS
 from ...scripts import neoctl
@@ -104,6 +105,14 @@ def test_only_the_operators_values_are_compared_with_the_cluster(bundle: Bundle)
     Path('local.conf').write_text('[master]\nreplicas = 3\n[admn]\n')
     said = plan(bundle, 'master', {}, {})
     assert 'set replicas 3' in said and '[admn] is ignored' in said
+
+
+@pytest.mark.parametrize('kind', ['master', 'storage', 'admin'])
+def test_no_setting_takes_the_credentials_away(bundle: Bundle, kind: str) -> None:
+    """Otherwise a node could refuse to start in the middle of a deploy."""
+    exposure.check(configured(bundle, kind, {}))
+    with pytest.raises(UsageError, match='a file path is expected'):
+        configured(bundle, kind, dict.fromkeys(('ca', 'cert', 'key'), ''))
 
 
 def test_alerts_do_not_vanish_silently(bundle: Bundle) -> None:

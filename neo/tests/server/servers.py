@@ -14,6 +14,7 @@ import ZODB
 
 from ...client.exception import ClusterUnavailable
 from ...client.Storage import Storage
+from ...configuration.container_volume import DISPOSABLE
 from ...local.control import TO_PAGE, node_ports
 from ...local.ports import Port
 from ...restoring.places.interface import WRITER
@@ -37,7 +38,7 @@ class Server:
         self.directory = directory
         self.host = '127.%d.%d.%d' % tuple(random.SystemRandom().sample(range(2, 250), 3))
         self.port = _reserve_ports(stack)
-        self.variables = {'CONTAINER': 'yes', 'DIR': directory, 'HTTP': self.host,
+        self.variables = {'CONTAINER': DISPOSABLE, 'DIR': directory, 'HTTP': self.host,
                           'BIND': '%s:%d' % (self.host, self.port), **variables}
         self.wrapper: list[str] = []
         self.checkout = Path(ROOT)      # of the release that it runs

@@ -35,7 +35,6 @@ def test_it_listens_beyond_loopback_only_with_a_name_and_protection(read):
     ({'ADVERTISE': 'db'}, 'Set NEO_SECRET_FILE'),
     ({'ADVERTISE': 'db', 'INSECURE': 'no'}, 'Set NEO_SECRET_FILE'),
     ({'BIND': '10.1.2.3'}, 'Set NEO_SECRET_FILE'),
-    ({'HTTP': '0.0.0.0'}, 'Set NEO_SECRET_FILE'),
     ({'BIND': '0.0.0.0', 'INSECURE': 'yes'}, 'set NEO_ADVERTISE'),
     ({'ADVERTISE': 'db:5432', 'INSECURE': 'yes'}, 'takes only a host'),
     ({'CONTAINER': '', 'CLUSTER': 'second'}, 'a port of its own'),
