@@ -131,6 +131,7 @@ def check_a_waiting_pack(active: Mixed, site: Site) -> None:
 
 def check_maintenance_beside_a_bypass(active: Mixed, has_new_master: bool) -> None:
     cluster = active.cluster
+    active.restart(cluster.admin, has_new_master)       # an older one would not report the floor
     other, sick, _ = cluster.storages
     id = next(node.id for node in cluster.describe().nodes if node.name == other.name)
     with Editor(cluster) as editor:
