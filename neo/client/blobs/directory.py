@@ -1,9 +1,9 @@
 """The folder with the files of blobs: a cache that several processes may share.
 
 A file is either there and whole, or not there: it is made in the temporary directory of its process
-and moved to its place.  What another process has left there is checked once for its size and for
-holes, as a machine may have died before the data were on its disk.  Files that were asked for
-a moment ago are not removed: whoever was given the name of one has yet to open it.
+and moved to its place.  A disk or a crash can still corrupt it, so each process checks a file at
+its first use.  Files that were asked for a moment ago are not removed: whoever was given the name
+of one has yet to open it.
 """
 import fcntl
 import logging
@@ -22,6 +22,7 @@ from ...protocol.limits import MiB
 from ...runtime.system.forks import wait_in_background
 from ...runtime.system.locks import Once
 from ..exception import NEOStorageError
+from . import digests
 from .temporary_directory import ProcessDirectory, remove_abandoned, standard_directory
 
 MARK = '.layout'                # a file that ZODB looks for too, with what the folder is for
@@ -50,7 +51,7 @@ class BlobDir:
         self._limit = limit
         self._shared = shared and path is not None
         self._log = log
-        self._known = set()             # files that are whole; hashes are smaller than places
+        self._known = set()             # the `_identity` of each file that is intact
         self._added = 0                 # bytes, since the size was looked at
         self._is_strict = False         # see `keep_within`
         self._fetched = 0               # bytes, since a strict limit was enforced
@@ -159,31 +160,37 @@ class BlobDir:
 
     def is_known(self, place):
         """Is there a file which is known to be whole?"""
-        return hash(place) in self._known and _touch(place)
+        try:
+            found = os.stat(place)
+        except OSError:
+            return False
+        return _identity(place, found) in self._known and _touch(place)
 
-    def is_whole(self, place, size, has_hole):
-        """Is there one of so many bytes, all of which were written?  `has_hole` gets it open."""
+    def is_whole(self, place, size, is_intact):
+        """Is there one of so many bytes, with the right content?  `is_intact` gets it open."""
         try:
             with open(place, 'rb') as file:
-                if os.fstat(file.fileno()).st_size != size or has_hole(file):
+                found = os.fstat(file.fileno())
+                if found.st_size != size or not is_intact(file):
                     return False
         except OSError:
             return False
-        self._remember(place)
-        return _touch(place)
+        self._remember(place, found)
+        return self.is_known(place)     # it may have been replaced or removed meanwhile
 
     def forget_known(self):
         """Blobs may have been removed: the cluster is asked for each before its file is given."""
         self._known.clear()
 
-    def _remember(self, place):
+    def _remember(self, place, found):
         if len(self._known) >= KNOWN:
             self._known.clear()
-        self._known.add(hash(place))
+        self._known.add(_identity(place, found))
 
-    def put(self, path, place):
-        """Move a file that is whole to its place."""
-        size = os.stat(path).st_size
+    def put(self, path, place, digest=None, is_checked=False):
+        """Move a file that is whole to its place.  A blob in the cluster comes with its `digest`.
+        Unless the file `is_checked`, it will be at its first use."""
+        found = os.stat(path)
         set_not_writable(path)
         _touch(path)
         try:
@@ -191,8 +198,11 @@ class BlobDir:
         except FileNotFoundError:       # the first one in its folder
             makedirs_as_owner(os.path.dirname(place))
             os.replace(path, place)
-        self._remember(place)
-        self._added += size
+        if digest is not None:
+            digests.save(place, digest)
+        if is_checked:
+            self._remember(place, found)
+        self._added += found.st_size
         if self._lacking() or self._limit is not None and self._added >= self._limit * CHECK_SHARE:
             self._clean_soon()
 
@@ -259,6 +269,8 @@ class BlobDir:
                 with suppress(FileNotFoundError):
                     os.unlink(place)
                 size -= bytes
+        for folder, names in _folders(self.path):
+            digests.remove_unused(folder, names)
         return size <= limit
 
 
@@ -278,6 +290,12 @@ def _move(source, target):
         shutil.copyfileobj(old, new)
     copied('Copied blob file %r to %r.', source, target)        # as ZODB's storages log it
     os.unlink(source)
+
+
+def _identity(place, found):
+    """Return a number that changes if the file with this `stat` result is replaced or resized.
+    Its times say nothing, because each use by any process changes them."""
+    return hash((place, found.st_ino, found.st_size))
 
 
 def _touch(place):
@@ -352,14 +370,20 @@ def _alone(path):
             yield True
 
 
-def _files(path):
-    """`(time of last use, bytes, path)` of all blobs that are committed."""
+def _folders(path):
+    """Yield each directory of committed blobs, with the names of its files."""
     for cluster in filter(OF_A_CLUSTER.fullmatch, os.listdir(path)):
         for folder, folders, names in os.walk(os.path.join(path, cluster)):
             folders[:] = [name for name in folders if not name.startswith('.')]     # snapshots
-            for name in names:
+            yield folder, names
+
+
+def _files(path):
+    """`(time of last use, bytes, path)` of all blobs that are committed."""
+    for folder, names in _folders(path):
+        for name in names:
+            if name.endswith('.blob'):
                 place = os.path.join(folder, name)
-                if name.endswith('.blob'):
-                    with suppress(FileNotFoundError):
-                        found = os.stat(place)
-                        yield found.st_mtime, found.st_size, place
+                with suppress(FileNotFoundError):
+                    found = os.stat(place)
+                    yield found.st_mtime, found.st_size, place

@@ -4,6 +4,7 @@ import logging
 import os
 import weakref
 from contextlib import suppress
+from dataclasses import dataclass
 from functools import partial
 
 from ZODB.blob import BlobFile
@@ -20,11 +21,20 @@ from ..session.timeline_change import CHANGED
 from . import record as blob_record
 from .bucket.buckets import Buckets, target_of
 from .bucket.downloads import Downloads
+from .digests import Digest, digest_of, is_intact
 from .directory import discard
-from .holes import has_hole
 from .uploads import TransactionUploads
 
 ATTEMPTS = 10           # to open a file that others remove
+
+
+@dataclass
+class Upload:
+    """A file that goes into the cache if its transaction is committed."""
+    era: int                        # in which it was stored
+    oid: int
+    path: str
+    digest: bytes | None = None     # of the chunks that were sent; None for a bucket
 
 
 class Blobs:
@@ -52,13 +62,14 @@ class Blobs:
                                   ' removed from %s' % (oid, self.folder.path))
         try:
             file = self.folder.take(path)
-            commit.at_end.append(partial(self._ended, self._access.core.outcomes.era, oid, file))
+            upload = Upload(self._access.core.outcomes.era, oid, file)
+            commit.at_end.append(partial(self._ended, upload))
             target = target_of(commit.pin_table(), os.stat(file).st_size)
             if target is not None:
                 blob = self._uploads(commit).add(file, target)
                 commit.at_end.append(partial(self._remember, oid, blob.content.digest))
                 return blob.wrap
-            size, chunks = self._upload(commit, file)
+            size, chunks, upload.digest = self._upload(commit, file)
         except OSError as error:
             discard(path)               # it is still there if it could not be taken
             raise NEOStorageError('the blob file %s cannot be stored: %s' % (path, error))
@@ -71,28 +82,30 @@ class Blobs:
         return commit.uploads
 
     def _upload(self, commit, path):
-        """`(bytes, oids of the chunks)`."""
+        """`(bytes, oids of the chunks, digest)`."""
         size, oids = 0, []              # of what was stored so far
+        digest = Digest()
         with open(path, 'rb', 0) as file:
             before = os.fstat(file.fileno())
             while data := file.read(BLOB_CHUNK):
                 oids.append(_store_chunk(commit, path, size, data))
                 size += len(data)
+                digest.update(data)
             after = os.fstat(file.fileno())
         if size != before.st_size or before.st_mtime_ns != after.st_mtime_ns:
             raise NEOStorageError('the blob file changed while it was being stored')
-        return size, oids
+        return size, oids, digest.digest()
 
-    def _ended(self, era, oid, file, tid):
-        """The transaction was committed as `tid`; None: it was not.  It was stored in `era`."""
-        place = None if tid is None else self.place(oid, tid)
-        if place is None or era != self._access.core.outcomes.era:
-            discard(file)
+    def _ended(self, upload, tid):
+        """The transaction was committed as `tid`; None: it was not."""
+        place = None if tid is None else self.place(upload.oid, tid)
+        if place is None or upload.era != self._access.core.outcomes.era:
+            discard(upload.path)
             return
         try:
-            self.folder.put(file, place)
+            self.folder.put(upload.path, place, upload.digest)
         except OSError as error:
-            discard(file)
+            discard(upload.path)
             self._log(logging.WARNING, 'cannot cache a blob in %s: %s' % (self.folder.path, error))
 
     def _remember(self, oid, digest, tid):
@@ -164,28 +177,28 @@ class Blobs:
             if self.folder.is_known(place):
                 return
             blob = self._reads.blob(oid, tid)
-            if self.folder.is_whole(place, blob.size, partial(self._has_hole, blob, tid)):
-                return                  # another process has fetched it
+            original = partial(self._access.repeat, self._original_digest, blob, tid)
+            if self.folder.is_whole(place, blob.size, partial(is_intact, place, blob, original)):
+                return
             fetch = partial(self._fetch, era, oid, tid, place, blob.size)
             if blob.reference is None:
                 return fetch(partial(self._access.repeat, self._write, blob, tid))
         self._downloads.fetch(era, place, blob.reference, blob.size, fetch)
 
-    def _has_hole(self, blob, tid, file):
-        def attempt(session):
-            return has_hole(file, blob, partial(self._reads.chunks, session, tid=tid))
-        return self._access.repeat(attempt)
+    def _original_digest(self, session, blob, tid):
+        return digest_of(self._reads.chunks(session, blob_record.oids_of(blob), tid))
 
     def _fetch(self, era, oid, tid, place, size, write):
+        """`write(file)` verifies what it writes, and returns its digest; None for a bucket."""
         if self.folder.is_known(place):
             return                      # another thread's download has just ended
         try:
             self.folder.make_room(size)
             with self.folder.new_file() as (file, path):
-                write(file)
+                digest = write(file)
                 file.close()
                 if self._is_still_at(era, oid, tid, place):
-                    self.folder.put(path, place)
+                    self.folder.put(path, place, digest, is_checked=True)
                 else:
                     discard(path)
         except OSError as error:
@@ -197,11 +210,14 @@ class Blobs:
         if file.tell():                 # ext4 writes a truncated file to the disk when it is closed
             file.seek(0)
             file.truncate()
+        digest = Digest()
         for data in self._reads.chunks(session, blob_record.oids_of(blob), tid):
             file.write(data)
+            digest.update(data)
         if file.tell() != blob.size:
             raise BrokenData('a blob is corrupt: it has %d bytes instead of %d' % (
                 file.tell(), blob.size))
+        return digest.digest()
 
     def open(self, oid, serial, blob=None):
         """The same, open for reading: as a BlobFile if it is for a Blob."""

@@ -20,6 +20,7 @@ from ..full_disk import SmallDisk
 from ..rights import as_everybody
 
 KiB = 1024
+DIGEST = bytes(16)
 Cleaners = Callable[[], list[threading.Thread]]
 
 
@@ -56,7 +57,7 @@ def put(folder: BlobDir, oid: int, size: int) -> Path:
     place = folder.place(bytes(16), oid, 1)
     with folder.new_file() as (file, path):
         file.truncate(size)
-        folder.put(path, place)
+        folder.put(path, place, DIGEST)
     return Path(place)
 
 
@@ -86,6 +87,17 @@ def test_only_blobs_are_removed(tmp_path: Path, cleaners: Cleaners) -> None:
     with opened(tmp_path, 0):
         wait_for(lambda: not cleaners(), 'the cleaner has ended')
     assert exist([blob, *others]) == [False, True, True]
+
+
+def test_a_digest_is_removed_with_its_blob_or_after_it(tmp_path: Path, cleaners: Cleaners) -> None:
+    with opened(tmp_path) as folder:
+        evicted, deleted, kept = [put(folder, oid, 100) for oid in range(3)]
+    assert len(list(tmp_path.rglob('*.xxh3'))) == 3
+    os.utime(evicted, (1, 1))
+    deleted.unlink()                    # as NEO 2.9 does
+    with opened(tmp_path, 150):
+        wait_for(lambda: not cleaners(), 'the cleaner has ended')
+    assert [path.parent for path in tmp_path.rglob('*.xxh3')] == [kept.parent]
 
 
 def test_the_limit_is_checked_when_a_tenth_of_it_was_added(tmp_path: Path,
@@ -213,18 +225,25 @@ def test_the_target_of_a_link_is_copied(tmp_path: Path) -> None:
 
 
 # -- files that are known to be whole -------------------------------------------------------------
-def test_a_file_is_trusted_once_its_size_was_checked(tmp_path: Path) -> None:
-    def no_hole(file: object) -> bool:
-        return False
+def test_a_file_is_trusted_once_it_was_checked(tmp_path: Path) -> None:
     with opened(tmp_path) as folder:
-        one, two = str(old(folder, 1, 100)), str(put(folder, 2, 100))
-        assert not folder.is_whole(one, 101, no_hole) and not folder.is_known(one)
-        assert folder.is_whole(one, 100, no_hole) and folder.is_known(one) and folder.is_known(two)
-        os.unlink(two)
-        assert not folder.is_known(two) and not folder.is_whole(two, 100, no_hole)
+        place = str(put(folder, 1, 100))
+        assert not folder.is_whole(place, 101, lambda file: True)
+        assert not folder.is_whole(place, 100, lambda file: False)
+        assert not folder.is_known(place)
+        assert folder.is_whole(place, 100, lambda file: True) and folder.is_known(place)
+        found = os.stat(place)
         for number in range(KNOWN):
-            folder._remember(number)
-        assert not folder.is_known(one)         # the memory for that is limited
+            folder._remember(number, found)
+        assert not folder.is_known(place)       # the memory for that is limited
+        os.unlink(place)
+        assert not folder.is_known(place) and not folder.is_whole(place, 100, lambda file: True)
+
+
+def test_a_file_that_is_replaced_during_its_check_is_not_trusted(tmp_path: Path) -> None:
+    with opened(tmp_path) as folder:
+        path, other = old(folder, 1, 100), old(folder, 2, 100)
+        assert not folder.is_whole(str(path), 100, lambda file: other.replace(path))
 
 
 # -- whose directory it is ------------------------------------------------------------------------

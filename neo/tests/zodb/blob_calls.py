@@ -39,5 +39,13 @@ def read(storage: Any, place: tuple[bytes, bytes]) -> Any:
         return file.read()
 
 
+def corrupt(path: Path, offset: int = -1) -> None:
+    """Change one bit of a file, in place."""
+    data = bytearray(path.read_bytes())
+    data[offset] ^= 1
+    path.chmod(0o600)
+    path.write_bytes(data)
+
+
 def files(folder: str | Path) -> list[Path]:
     return [path for path in Path(folder).rglob('*.blob')]

@@ -37,7 +37,7 @@ from ..daemons import Cluster, wait_for
 from ..forkserver import ROOT
 from ..migrate.test_neomigrate import into, neomigrate
 from ..process.test_pruned_standby import STOP, catch_up
-from .blob_calls import commit, read
+from .blob_calls import commit, corrupt, read
 from .calls import in_child, result
 
 ABOVE = 100
@@ -163,20 +163,16 @@ def test_an_outage_fails_only_what_needs_the_store(cluster: Cluster, store: Faul
     assert read(storage, commit(storage, small=b'small')['small']) == b'small'
 
 
-@pytest.mark.parametrize('above', [ABOVE, 1 << 30], ids=['bucket', 'cluster'])
-def test_a_hole_in_a_cached_file_differs_from_zeros_in_the_blob(
-        cluster: Cluster, bucket: Bucket, tmp_path: Path, above: int) -> None:
-    def cached() -> Path:
-        return Path(cluster.client(blob_dir=str(tmp_path)).loadBlob(*place))
-    use_bucket(cluster, bucket, above)
-    data = bytes(4096) + os.urandom(1 << 19) + b'end'
+def test_a_cached_file_is_fetched_again_only_if_it_is_corrupt(
+        cluster: Cluster, store: FaultyStore, tmp_path: Path) -> None:
+    data = content()
     place = commit(cluster.client(), blob=data)['blob']
-    path = cached()
-    assert path.stat().st_ino == cached().stat().st_ino
-    for offset, size in (1 << 18, 512), (len(data) - 3, 3):
-        path.chmod(0o600)
-        path.write_bytes(data[:offset] + bytes(size) + data[offset + size:])
-        assert cached().read_bytes() == data
+    path = Path(cluster.client(blob_dir=tmp_path).loadBlob(*place))
+    store.requests.clear()
+    assert read(cluster.client(blob_dir=tmp_path), place) == data
+    assert not store.requests
+    corrupt(path)
+    assert read(cluster.client(blob_dir=tmp_path), place) == data
 
 
 def test_a_stalled_request_is_repeated(cluster: Cluster, store: FaultyStore) -> None:
