@@ -5,6 +5,7 @@ import re
 import shutil
 import subprocess
 import sys
+from datetime import datetime
 from pathlib import Path
 from textwrap import dedent
 
@@ -81,6 +82,15 @@ def test_the_commands(tmp_path: Path) -> None:
         assert count() == 1
 
 
+def local(script: str) -> str:
+    """Make the current directory stand in for both machines."""
+    script = script.replace('ssh -n vault', 'sh -c').replace('neo:', 'nobody')
+    script = re.sub('/srv/backup/|/root/|vault:', './', script)
+    leaves = re.search(r':|ssh|vault|\.\.|[ "\']/(?!dev/null)', script)
+    assert not leaves, 'it would leave the directory of the test'
+    return script
+
+
 class OffSite:
     """The manual's script for the backup with that name.  All its paths lead into `directory`."""
 
@@ -90,11 +100,10 @@ class OffSite:
         self.script = directory / 'script'
         self.backup = directory / name
         self._copy = directory / 'neo-copy' / name
+        self.removed = directory / 'neo-copy' / '_removed'
         scripts = re.findall(r'^#!/bin/sh\n(.*?)^```', text('backups.md'), re.S | re.M)
         script, = [script for script in scripts if '/srv/backup/' + name in script]
-        script = re.sub('/srv/backup/|/root/|vault:', './', script)
-        assert not re.search(':| /(?!dev/null)', script), 'it would leave the directory of the test'
-        self.script.write_text(script)
+        self.script.write_text(local(script))
         (directory / 'neo-cluster').mkdir()
         self.backup.mkdir()
         for file in 'mirrored', 'first.neobackup', 'second.neobackup':
@@ -105,6 +114,15 @@ class OffSite:
 
     def copied(self) -> list[str]:
         return sorted(path.name for path in self._copy.glob('*.neobackup'))
+
+    def get_back(self) -> None:
+        """Follow the manual's steps, for the only run that has removed files."""
+        def run(pattern: str, time: str = '') -> str:
+            command, = re.findall(pattern, text('backups.md'))
+            return subprocess.check_output(['sh', '-c', local(command).replace('TIME', time)],
+                                           cwd=self.script.parent, text=True)
+        time, = re.findall('_removed/(.*)', run('`(ssh .*du .*)`'))
+        run('`(rsync .*/TIME/%s/.*)`' % self.backup.name, time)
 
 
 @pytest.mark.parametrize('name', ['STACK', 'main'])
@@ -141,6 +159,64 @@ def test_an_off_site_copy_keeps_the_blobs_of_an_unmounted_disk(tmp_path: Path, n
     shutil.rmtree(linked)
     assert site.run() != 0
     assert (tmp_path / 'neo-copy' / name / 'blobs' / 'blob').exists()
+
+
+@pytest.mark.parametrize('name', ['STACK', 'main'])
+def test_lost_and_overwritten_files_come_back_from_the_off_site_copy(tmp_path: Path,
+                                                                     name: str) -> None:
+    need_root()
+    site = OffSite(tmp_path, name)
+    blob, damaged = site.backup / 'blobs/3f/3f9a', site.backup / 'first.neobackup'
+    blob.parent.mkdir(parents=True)
+    for path in blob, damaged:
+        path.write_text('intact')
+    assert site.run() == 0
+    shutil.rmtree(blob.parent)                      # `blobs` is now an empty mount point
+    damaged.write_text('torn')
+    assert site.run() == site.run() == 0
+    damaged.unlink()
+    site.get_back()
+    assert blob.read_text() == damaged.read_text() == 'intact'
+    assert site.run() == 0
+    assert (tmp_path / 'neo-copy' / name / 'blobs/3f/3f9a').exists()
+
+
+@pytest.mark.parametrize('name', ['STACK', 'main'])
+def test_removed_files_stay_off_site_for_two_weeks(tmp_path: Path, name: str) -> None:
+    def age(days: float, *paths: Path) -> None:
+        then = datetime.now().timestamp() - days * 86400
+        for path in paths:
+            os.utime(path, (then, then))
+    site = OffSite(tmp_path, name)
+    age(100, site.backup, *site.backup.iterdir())   # the time of the removal counts, not theirs
+    assert site.run() == 0
+    (site.backup / 'first.neobackup').unlink()
+    age(100, site.backup)
+    assert site.run() == 0
+    run, = site.removed.iterdir()
+    age(14.5, run)
+    assert site.run() == 0
+    assert (run / name / 'first.neobackup').exists()
+
+    age(15.5, run, site.removed)
+    mark = (site.backup / 'mirrored').rename(tmp_path / 'mirrored')
+    assert site.run() != 0 and run.exists()         # nothing expires while the copy fails
+    mark.rename(site.backup / 'mirrored')
+    age(100, site.backup)
+    assert site.run() == 0 and not run.exists()
+    assert site.copied() == ['second.neobackup']
+
+
+def test_an_overwritten_key_stays_off_site_and_private(tmp_path: Path) -> None:
+    site = OffSite(tmp_path, 'main')
+    key = tmp_path / 'neo-cluster' / 'backup.key'
+    key.parent.chmod(0o700)
+    for content in 'key', '':
+        key.write_text(content)
+        assert site.run() == 0
+    kept, = site.removed.glob('*/neo-cluster/backup.key')
+    assert kept.read_text() == 'key'
+    assert kept.parent.stat().st_mode & 0o777 == 0o700
 
 
 def test_the_off_site_copy_of_linked_settings_has_their_files(tmp_path: Path) -> None:
