@@ -10,6 +10,7 @@ from ZODB.POSException import POSKeyError, Unsupported
 from ZODB.serialize import ObjectReader
 from ZODB.utils import z64
 
+from ..exception import NEOStorageError
 from ..history.iteration import ClusterRecord
 
 # The start of the pickle of a class.  It is long enough that ciphertext does not match by chance.
@@ -18,7 +19,6 @@ WRAPPED = re.compile(rb'\.[a-z]')       # the prefix by which wrappers know thei
 COMPRESSED = b'.z'                      # that of zc.zlibstorage
 BLOB_RECORD_SIZES = range(30, 512)      # bytes, with what a cipher may add
 STATELESS = 64                          # bytes: a blob has no state, so its pickle is shorter
-NO_FILE = POSKeyError, AssertionError   # RelStorage on PostgreSQL asserts that the file exists
 
 
 def blob_files_of(storage: Any) -> Any:
@@ -44,13 +44,32 @@ def is_blob(record: Any, files: Any, must_ask: bool = False) -> bool:
         return False
     try:
         files.loadBlob(record.oid, record.tid)
-    except NO_FILE:
-        return False
     except Unsupported:                 # a ZEO client without a blob directory
         if not is_pickle:
             raise
         return False
+    except Exception as error:
+        if not means_no_file(error):
+            raise
+        return False
     return True
+
+
+def means_no_file(error: BaseException) -> bool:
+    """Return whether a storage that has failed to open a blob says that it has no such file.
+
+    Libraries wrap the answer in their own exceptions, so the causes count too.  A timeout, a
+    refusal or a missing bucket says nothing about the file.  Neither does a bare 404, which a proxy
+    may send while the store is down."""
+    if isinstance(error, (POSKeyError, AssertionError)):    # RelStorage on PostgreSQL asserts
+        return True
+    cause: BaseException | None = error
+    while cause is not None and not isinstance(cause, NEOStorageError):     # NEO has decided
+        match getattr(cause, 'response', None):
+            case {'Error': {'Code': 'NoSuchKey'}}:          # botocore's ClientError
+                return True
+        cause = cause.__cause__
+    return False
 
 
 def has_blob_class(data: bytes | None) -> bool:

@@ -11,7 +11,7 @@ from ZODB.utils import u64
 
 from ...protocol.limits import BLOB_CHUNK, MiB
 from ..exception import BrokenData, NEOStorageError
-from .detection import NO_FILE
+from .detection import means_no_file
 from .transfer import Blobs
 
 LOGGER = logging.getLogger('neo.client')
@@ -87,7 +87,9 @@ def blobs_of(storage, records, lost=copied_without, probes=False):
             found[u64(record.oid)] = ForeignBlob(
                 partial(storage.openCommittedBlobFile, record.oid, record.tid),
                 *_known(storage, record, probes))
-        except NO_FILE:
+        except Exception as error:
+            if not means_no_file(error):
+                raise
             lost(u64(record.oid), u64(record.tid))
     return found
 

@@ -8,7 +8,7 @@ from typing import BinaryIO, NoReturn
 from ZODB.interfaces import IBlobStorage, IStorageRecordInformation
 from ZODB.utils import p64, u64
 
-from ...client.blobs.detection import NO_FILE, is_blob, may_hide_blobs
+from ...client.blobs.detection import is_blob, may_hide_blobs, means_no_file
 from ...client.blobs.imports import ForeignBlob, blobs_of
 from ...history.errors import NO_BLOB_DIR, MigrationError
 from ..blob_sizes import BlobSizes
@@ -86,7 +86,9 @@ class BlobFinder:
                                  % (oid, self._source.name))
         try:
             blob = ForeignBlob(partial(self.files.openCommittedBlobFile, p64(oid), p64(tid)))
-        except (*NO_FILE, FileNotFoundError):
+        except Exception as error:
+            if not _is_gone(error):
+                raise
             if may_be_packed():
                 self._check_kept(oid, tid)
             self._note_lost(oid, tid)
@@ -117,8 +119,9 @@ class BlobFinder:
     def _open_watched(self, open_file: Callable[[], BinaryIO], oid: int, tid: int) -> BinaryIO:
         try:
             return open_file()
-        except (*NO_FILE, FileNotFoundError):
-            self._check_kept(oid, tid)
+        except Exception as error:
+            if _is_gone(error):
+                self._check_kept(oid, tid)
             raise
 
     def _check_kept(self, oid: int, tid: int) -> None:
@@ -135,6 +138,10 @@ class BlobFinder:
     def _note_lost(self, oid: int, tid: int) -> None:
         if not self.may_lack_files:
             raise MigrationError('the file of blob %#x of transaction %#018x is missing in %s.'
-                                 ' Check --blob-dir; if the file is lost, use --lost-blobs'
-                                 % (oid, tid, self._source.name))
+                                 ' Check --blob-dir or the bucket; if the file is lost, use'
+                                 ' --lost-blobs' % (oid, tid, self._source.name))
         self._source.lost_blobs.add((tid, oid))
+
+
+def _is_gone(error: Exception) -> bool:
+    return isinstance(error, FileNotFoundError) or means_no_file(error)

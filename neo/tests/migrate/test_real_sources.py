@@ -8,6 +8,7 @@ import ZODB.config
 from persistent.timestamp import TimeStamp
 from ZODB.blob import Blob
 from ZODB.FileStorage import FileStorage
+from ZODB.POSException import POSKeyError
 from ZODB.utils import u64
 
 from ...copying.cluster.client import ClusterClient
@@ -17,8 +18,10 @@ from ...copying.transfers.witness import Witness
 from ...copying.zodb.reader import StorageReader
 from ...history.errors import MigrationError
 from ...protocol.limits import MAX_METADATA
-from ..buckets import use_bucket
+from .. import bucket_faults as faults
+from ..buckets import new_prefix, server, use_bucket
 from ..daemons import Cluster, wait_for
+from ..servers.s3_server import ACCESS_KEY, REGION, SECRET_KEY
 from .copies import silence
 from .endpoints import uri_source
 from .moves import succeed
@@ -280,6 +283,41 @@ def test_a_lost_server_is_no_unreadable_record(source, cluster):
         witness = witness_of(side.reader(), StorageReader(cluster.client()), cut_off)
         with pytest.raises(MigrationError, match='the site cannot be read'):
             witness.check(side.last_tid())
+
+
+@only_for(PGJSONB[:1])
+@pytest.mark.parametrize('options', [[], ['--no-history']], ids=['history', 'state'])
+def test_only_a_missing_key_is_a_lost_file_of_a_bucket(source, cluster, options):
+    def move(*more):
+        return neomigrate(*into(cluster, source.uri, *options, *more))
+
+    prefix, s3 = new_prefix().prefix, server().client()
+    with faults.FaultyStore(server().endpoint) as store:
+        settings = ['s3-bucket-name neo', 's3-prefix ' + prefix, 's3-region ' + REGION,
+                    's3-endpoint-url ' + store.endpoint, 's3-use-ssl false', 'blob-threshold 0',
+                    's3-access-key ' + ACCESS_KEY, 's3-secret-key ' + SECRET_KEY, '</pgjsonb>']
+        source.config.write_text(
+            source.config.read_text().replace('</pgjsonb>', '\n'.join(settings)))
+        with closing(ZODB.DB(source.open())) as db, db.transaction() as connection:
+            connection.root().update(lost=Blob(b'lost'), kept=Blob(b'still there'))
+        objects = s3.list_objects_v2(Bucket='neo', Prefix=prefix)['Contents']
+        lost, = [it['Key'] for it in objects if it['Size'] == len(b'lost')]
+        s3.delete_object(Bucket='neo', Key=lost)
+
+        for fault in (faults.away, faults.slow_down, faults.denied,
+                      faults.error(404, 'NoSuchBucket'), faults.error(404, '404')):
+            store.inject(fault, 'GET')
+            status, _, errors = move('--lost-blobs')
+            assert status == 1 and 'is missing' not in errors, errors
+            store.heal()
+        status, _, errors = move()
+        assert status == 1 and 'if the file is lost, use --lost-blobs' in errors, errors
+        status, _, errors = move('--lost-blobs')
+        assert status == 0, errors
+    with ZODB.DB(cluster.client()).transaction() as connection:
+        assert connection.root.kept.open().read() == b'still there'
+        with pytest.raises(POSKeyError):
+            connection.root.lost.open()
 
 
 def test_what_a_cluster_has_packed_is_counted(cluster, tmp_path):
