@@ -187,9 +187,8 @@ class BlobDir:
             self._known.clear()
         self._known.add(_identity(place, found))
 
-    def put(self, path, place, digest=None, is_checked=False):
-        """Move a file that is whole to its place.  A blob in the cluster comes with its `digest`.
-        Unless the file `is_checked`, it will be at its first use."""
+    def put(self, path, place, digest=None):
+        """Move a file that is intact to its place.  A blob in the cluster has a `digest`."""
         found = os.stat(path)
         set_not_writable(path)
         _touch(path)
@@ -200,8 +199,7 @@ class BlobDir:
             os.replace(path, place)
         if digest is not None:
             digests.save(place, digest)
-        if is_checked:
-            self._remember(place, found)
+        self._remember(place, found)
         self._added += found.st_size
         if self._lacking() or self._limit is not None and self._added >= self._limit * CHECK_SHARE:
             self._clean_soon()

@@ -198,7 +198,7 @@ class Blobs:
                 digest = write(file)
                 file.close()
                 if self._is_still_at(era, oid, tid, place):
-                    self.folder.put(path, place, digest, is_checked=True)
+                    self.folder.put(path, place, digest)
                 else:
                     discard(path)
         except OSError as error:

@@ -227,7 +227,8 @@ def test_the_target_of_a_link_is_copied(tmp_path: Path) -> None:
 # -- files that are known to be whole -------------------------------------------------------------
 def test_a_file_is_trusted_once_it_was_checked(tmp_path: Path) -> None:
     with opened(tmp_path) as folder:
-        place = str(put(folder, 1, 100))
+        assert folder.is_known(str(put(folder, 2, 100)))
+        place = str(old(folder, 1, 100))
         assert not folder.is_whole(place, 101, lambda file: True)
         assert not folder.is_whole(place, 100, lambda file: False)
         assert not folder.is_known(place)

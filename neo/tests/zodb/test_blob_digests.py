@@ -4,8 +4,6 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
-import ZODB
-from ZODB.blob import Blob
 
 from ...client.blobs.digests import is_intact
 from ...client.blobs.record import oids_of
@@ -66,15 +64,6 @@ def test_a_file_is_checked_once_unless_its_client_has_downloaded_it(cluster: Clu
         with calls_of(is_intact) as checks:
             assert read(storage, place) == read(storage, place) == LARGE
         assert len(checks) == expected
-
-
-def test_an_upload_is_checked_by_its_own_client(cluster: Cluster, tmp_path: Path) -> None:
-    db = ZODB.DB(cluster.client(blob_dir=tmp_path))
-    with db.transaction() as connection:
-        connection.root.blob = Blob(LARGE)
-    corrupt(*files(tmp_path))
-    with db.transaction() as connection, connection.root.blob.open() as file:
-        assert file.read() == LARGE
 
 
 def test_a_file_is_checked_again_once_it_is_replaced_or_truncated(cluster: Cluster,
