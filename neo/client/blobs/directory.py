@@ -38,6 +38,7 @@ FOLDERS = 1 << 10               # that the blobs of one cluster are spread over
 CHECK_SHARE = .1                # the size is looked at once this part of the limit was added …
 KEPT_SHARE = .9                 # … and brought down to this one
 GRACE = 10.0                    # seconds in which a file that was asked for is opened
+TOUCH_INTERVAL = 1.0            # seconds: a file in constant use is not touched more often
 FREE_SHARE, FREE_MOST = .05, 1024 * MiB     # of its disk that the cache leaves free
 KNOWN = 100_000                 # files that are remembered to be whole
 
@@ -164,7 +165,9 @@ class BlobDir:
             found = os.stat(place)
         except OSError:
             return False
-        return _identity(place, found) in self._known and _touch(place)
+        if _identity(place, found) not in self._known:
+            return False
+        return abs(time.time() - found.st_mtime) < TOUCH_INTERVAL or _touch(place)
 
     def is_whole(self, place, size, is_intact):
         """Is there one of so many bytes, with the right content?  `is_intact` gets it open."""
@@ -263,7 +266,7 @@ class BlobDir:
         for used, bytes, place in files:
             if size <= limit * KEPT_SHARE:
                 break
-            if not spares_recent or _used(place) < time.time() - GRACE:
+            if not spares_recent or _used(place) < time.time() - GRACE - TOUCH_INTERVAL:
                 with suppress(FileNotFoundError):
                     os.unlink(place)
                 size -= bytes

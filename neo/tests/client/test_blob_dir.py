@@ -241,6 +241,19 @@ def test_a_file_is_trusted_once_it_was_checked(tmp_path: Path) -> None:
         assert not folder.is_known(place) and not folder.is_whole(place, 100, lambda file: True)
 
 
+@pytest.mark.parametrize('offset', [-5, 1000], ids=['past', 'future'])
+def test_a_use_is_recorded_unless_one_was_a_moment_ago(tmp_path: Path, offset: int,
+                                                       monkeypatch: pytest.MonkeyPatch) -> None:
+    with opened(tmp_path) as folder:
+        path = put(folder, 1, 100)
+        used = int(path.stat().st_mtime) + offset
+        os.utime(path, (used, used))
+        monkeypatch.setattr('neo.client.blobs.directory.TOUCH_INTERVAL', 2000)
+        assert folder.is_known(str(path)) and path.stat().st_mtime == used
+        monkeypatch.undo()
+        assert folder.is_known(str(path)) and path.stat().st_mtime != used
+
+
 def test_a_file_that_is_replaced_during_its_check_is_not_trusted(tmp_path: Path) -> None:
     with opened(tmp_path) as folder:
         path, other = old(folder, 1, 100), old(folder, 2, 100)
