@@ -149,6 +149,15 @@ def test_one_process_cleans_at_a_time(tmp_path: Path) -> None:
         assert folder._shrink() and not path.exists()
 
 
+def test_a_strict_limit_spares_no_recent_file(tmp_path: Path) -> None:
+    with opened(tmp_path) as folder:
+        paths = [put(folder, 1, 200), put(folder, 2, 900)]
+        os.utime(paths[0], (paths[1].stat().st_mtime - 1,) * 2)
+        folder.keep_within(1000)
+        folder.make_room(100)
+        assert exist(paths) == [False, True]
+
+
 def test_a_shared_directory_is_never_cleaned(tmp_path: Path, cleaners: Cleaners) -> None:
     with opened(tmp_path, 0, shared=True) as folder:
         path = old(folder, 1, 100)
@@ -227,16 +236,18 @@ def test_the_target_of_a_link_is_copied(tmp_path: Path) -> None:
 # -- files that are known to be whole -------------------------------------------------------------
 def test_a_file_is_trusted_once_it_was_checked(tmp_path: Path) -> None:
     with opened(tmp_path) as folder:
-        assert folder.is_known(str(put(folder, 2, 100)))
-        place = str(old(folder, 1, 100))
+        place, added = str(old(folder, 1, 100)), str(put(folder, 2, 100))
         assert not folder.is_whole(place, 101, lambda file: True)
         assert not folder.is_whole(place, 100, lambda file: False)
         assert not folder.is_known(place)
         assert folder.is_whole(place, 100, lambda file: True) and folder.is_known(place)
         found = os.stat(place)
-        for number in range(KNOWN):
+        for number in range(KNOWN - 2):
             folder._remember(number, found)
+        assert folder.is_known(added)
+        folder._remember('one more', found)
         assert not folder.is_known(place)       # the memory for that is limited
+        assert not os.stat(added).st_mode & 0o222
         os.unlink(place)
         assert not folder.is_known(place) and not folder.is_whole(place, 100, lambda file: True)
 
