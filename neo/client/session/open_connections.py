@@ -23,6 +23,7 @@ from ...cluster.table.partition_table import PartitionTable
 from ...cluster.table.policies import removes_history
 from ..core.holds import Hold
 from ..exception import SnapshotExpired
+from .root_object import guard_first_load
 from .timeline_change import find_adapter
 
 
@@ -54,6 +55,8 @@ class OpenConnections:
                                           self._watch_historical)
         for instance in list(adapter._instances):
             self._watch_current(instance)
+            if instance._start is None:         # `ZODB.DB()` is opening its first connection
+                guard_first_load(instance)
 
     def _new(self, make: Callable[..., Any], watch: Callable[[Any], None], *args: Any,
              **options: Any) -> Any:

@@ -1,0 +1,68 @@
+"""Several processes open an empty database at the same time."""
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
+from typing import Any
+
+import pytest
+import ZODB
+from zc.zlibstorage import ZlibStorage
+from ZODB.POSException import ReadOnlyError
+from ZODB.utils import load_current, z64
+
+from ..daemons import Cluster
+from .calls import count
+
+
+class Overtaken:
+    """A storage wrapper.  Before its first call of `step`, a rival opens the database."""
+
+    def __init__(self, cluster: Cluster, step: str, **options: Any) -> None:
+        self._cluster = cluster
+        self._base = cluster.client(**options)
+        self._step = step
+        self.was_overtaken = False
+
+    def __getattr__(self, name: str) -> Any:
+        method: Callable[..., Any] = getattr(self._base, name)
+        if name != self._step:
+            return method
+
+        def late(*args: Any) -> Any:
+            if not self.was_overtaken:
+                self.was_overtaken = True
+                with closing(ZODB.DB(self._cluster.client())) as rival:
+                    count(rival)
+            return method(*args)
+        return late
+
+
+@pytest.mark.parametrize('step, options', [
+    ('loadBefore', {}),
+    ('tpc_begin', {}),
+    pytest.param('loadBefore', {'server_sync': False}, marks=pytest.mark.release),
+    pytest.param('tpc_begin', {'server_sync': False}, marks=pytest.mark.release),
+    pytest.param('loadBefore', {'read_only': True}, marks=pytest.mark.release)])
+def test_the_loser_uses_the_root_of_the_winner(
+        cluster: Cluster, step: str, options: dict[str, bool]) -> None:
+    storage = Overtaken(cluster, step, **options)
+    with closing(ZODB.DB(storage)) as db, db.transaction() as connection:
+        assert storage.was_overtaken
+        assert connection.root.n == 1
+        assert len(storage.history(z64, 10)) == 2       # the loser has committed nothing
+
+
+def test_many_open_it_at_once(cluster: Cluster) -> None:
+    storages = [ZlibStorage(cluster.client()) for _ in range(4)]
+    with ThreadPoolExecutor(4) as pool:
+        databases = list(pool.map(ZODB.DB, storages))
+    assert len(storages[0].history(z64, 10)) == 1
+    assert [count(db) for db in databases] == [1, 2, 3, 4]
+
+
+def test_the_root_is_the_one_that_zodb_creates(cluster: Cluster) -> None:
+    with pytest.raises(ReadOnlyError):
+        ZODB.DB(cluster.client(read_only=True))
+    with closing(ZODB.DB(cluster.client())) as ours, closing(ZODB.DB(None)) as theirs:
+        assert load_current(ours.storage, z64)[0] == load_current(theirs.storage, z64)[0]
+        assert ours.history(z64)[0]['description'] == theirs.history(z64)[0]['description']
