@@ -86,12 +86,15 @@ class Storage(ZodbBase):
 
     `master_nodes` is 'HOST:PORT' or a list of such addresses, and `name` is the cluster name.
     `cache_size` is in bytes.  `wait_timeout` is how many seconds an operation waits for an
-    unreachable cluster; with `wait`, opening the storage waits too.  With `server_sync`, each
-    transaction sees everything that any client committed before it began.  `compress` is a boolean,
-    'zlib', 'zlib=LEVEL', 'zstd' or 'zstd=LEVEL'.
+    unreachable cluster; with `wait`, opening the storage waits too.  Unless `server_sync` is
+    false, each transaction sees everything that any client committed before it began.  `compress`
+    is a boolean, 'zlib', 'zlib=LEVEL', 'zstd' or 'zstd=LEVEL'.
 
-    Commits and reads that take at least `slow_after` seconds are logged (0: none).  If
-    `retry_after_vote` is false, `tpc_finish` raises FailedAfterVote instead of a retryable error.
+    If a transaction with other participants, such as SQL or mail, fails after its vote,
+    `tpc_finish` raises FailedAfterVote instead of a retryable error.  `retry_after_vote` overrides
+    that choice for all transactions.
+
+    Commits and reads that take at least `slow_after` seconds are logged (0: none).
     With `read_ahead`, loading an object also caches those that are likely to be needed next.
 
     After a ConflictError, the thread's next `begin()` reserves the objects of the lost attempts,
@@ -133,13 +136,13 @@ class Storage(ZodbBase):
     def __init__(self, master_nodes: Masters, name: str, compress: bool | str = False,
                  cache_size: int = limits.CACHE_SIZE, read_only: bool = False,
                  logfile: Path | None = None, wait: bool = True,
-                 wait_timeout: float = limits.WAIT_TIMEOUT, server_sync: bool = False,
+                 wait_timeout: float = limits.WAIT_TIMEOUT, server_sync: bool = True,
                  blob_dir: Path | None = None, shared_blob_dir: bool = False,
                  blob_cache_size: int | None = None, pack_gc: bool | None = None,
                  read_ahead: bool = True, client: str | None = None, var: Path | None = None,
                  ca: Path | None = None, cert: Path | None = None, key: Path | None = None,
                  secret_file: Path | None = None, slow_after: float = limits.SLOW,
-                 retry_after_vote: bool = True, topology: str | None = None,
+                 retry_after_vote: bool | None = None, topology: str | None = None,
                  other_name: str | None = None, other_masters: Masters | None = None,
                  other_ca: Path | None = None, other_cert: Path | None = None,
                  other_key: Path | None = None, other_secret_file: Path | None = None,
@@ -159,7 +162,8 @@ class Storage(ZodbBase):
         shared_blob_dir = _boolean('shared_blob_dir', shared_blob_dir)
         pack_gc = None if pack_gc is None else _boolean('pack_gc', pack_gc)
         read_ahead = _boolean('read_ahead', read_ahead)
-        retry_after_vote = _boolean('retry_after_vote', retry_after_vote)
+        if retry_after_vote is not None:
+            retry_after_vote = _boolean('retry_after_vote', retry_after_vote)
         cache_size = _amount('cache_size', int, cache_size)
         wait_timeout = _amount('wait_timeout', float, wait_timeout)
         slow_after = _amount('slow_after', float, slow_after)

@@ -54,13 +54,14 @@
     <key name="server-sync" datatype=".config.boolean">
       <description>
         Ask the primary master for the last transaction whenever a transaction begins, so that it
-        sees all earlier commits of every client.
+        sees all earlier commits of every client.  If false, transactions can read cached objects
+        during an outage, but may miss the latest commits of other processes.
       </description>
     </key>
     <key name="retry-after-vote" datatype=".config.boolean">
       <description>
-        If false, a transaction that fails after its vote raises `FailedAfterVote`, which is not retried.
-        Set it to false if transactions also write to another database or send mail.
+        Whether a transaction that fails after its vote raises a retryable error, instead of
+        `FailedAfterVote`.  Default: yes, unless it has other participants, such as SQL or mail.
       </description>
     </key>
     <key name="retry-reservation" datatype=".config.duration">

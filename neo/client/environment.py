@@ -26,9 +26,7 @@ from .uri import section
 # These have the same variables as for the daemons, to which NEO_NAME is the name of a node.
 RENAMED = {'master_nodes': 'masters', 'name': 'cluster'}
 MASTERS = 'master_nodes', 'other-masters'
-# These differ from the defaults of `<NEOStorage>`.  Containers come in replicas, and a request must
-# see what another replica has saved.
-DEFAULTS = {'name': USUAL_CLUSTER, 'server-sync': 'true'}
+DEFAULTS = {'name': USUAL_CLUSTER}      # `<NEOStorage>` has no default for it
 # Plone's image has this variable.  A site sets it for its move to NEO.
 RELSTORAGE_READ_ONLY = 'RELSTORAGE_READ_ONLY'
 REPEAT_MOVE = 'Repeat it until it reports that the cluster has all transactions'

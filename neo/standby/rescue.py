@@ -13,6 +13,7 @@ from ZODB.utils import p64, u64
 from ..client.blobs.imports import ForeignBlob
 from ..client.exception import BrokenData, MissingObject, NEOStorageError
 from ..client.Storage import Storage
+from ..client.tool_storages import ToolStorage
 from ..cluster.table.sites import RESCUER
 from ..disk import fsync_path, makedirs_as_owner, open_as_owner
 from ..history.errors import MigrationError
@@ -23,7 +24,7 @@ from ..history.writers import FileWriter
 from .rescued import MISSING_BLOBS
 
 
-class Rescuer(Storage):
+class Rescuer(ToolStorage):
     """Also reads the transactions that a standby hides from applications."""
 
     client_name = RESCUER

@@ -63,6 +63,7 @@ def open_storage(peer, address, **options):
     if peer.startswith('NEO'):
         if 'not ahead' in peer:
             options['read_ahead'] = False
+        options.setdefault('server_sync', False)        # as in ZEO, and in every measured release
         from neo.client.Storage import Storage
         if peer.startswith('NEO, TLS'):
             options.update(certificates())

@@ -19,6 +19,7 @@ from ..encoding.ids import SIZE, oid_to_write, serial_to_write, tid_to_impose
 from ..encoding.records import check_metadata, checked_status, pack
 from ..exception import ClientReplaced, FailedAfterVote, NEOStorageError, Reentered
 from ..importing.ledger import ImportLedger
+from ..session import participants
 from ..session.delivery import Own
 from ..session.retries import release_before_waiting
 from ..session.threads import ThreadAccess
@@ -69,7 +70,7 @@ class Commits:
     collector therefore still releases the locks."""
 
     def __init__(self, storage: Resolver, access: ThreadAccess, ledger: ImportLedger,
-                 compress: Compressor, retry_after_vote: bool) -> None:
+                 compress: Compressor, retry_after_vote: bool | None) -> None:
         self._storage = storage
         self._access = access
         self._ledger = ledger
@@ -199,12 +200,22 @@ class Commits:
         try:
             return self._finish(transaction, callback)
         except TransientError as error:
-            if self._retry_after_vote:
+            if self._may_retry_after_vote():
                 raise
             raise FailedAfterVote(
                 'the transaction was not committed after its vote (%s: %s). Other databases may'
-                ' have committed their parts: check them before you retry'
-                % (type(error).__name__, error)) from error
+                ' have committed their parts, and mail may have been sent: check that before you'
+                ' retry' % (type(error).__name__, error)) from error
+
+    def _may_retry_after_vote(self) -> bool:
+        if self._retry_after_vote is not None:
+            return self._retry_after_vote
+        transaction = participants.committing_transaction()
+        if transaction is not None:
+            return not participants.has_several_effects(transaction)
+        # A program that uses the storage directly knows what else it has committed.  One that has
+        # registered itself, such as a ZEO server, passes the error on to its own clients.
+        return self._access.delivery.db is None
 
     def _finish(self, transaction: object, callback: Callback | None) -> bytes | None:
         commit = self.commit_for(transaction, begin=False)

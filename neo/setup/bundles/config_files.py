@@ -53,7 +53,6 @@ STORAGE_SECTION = """\
     ca %(ca)s
     cert %(cert)s
     key %(key)s
-    server-sync true
     blob-dir %(cache)s/blobs
     blob-cache-size 10GB
 %(other)s</NEOStorage>
@@ -171,7 +170,7 @@ def application_files(layout: Layout, ca: Path, other: Site | None) -> dict[str,
     other_tls = tls_paths(directory + OTHER, APPLICATION)
     second = {'name': other.layout.name, 'masters': other.layout.addresses(MASTER),
               **other_tls} if other else {}
-    query = urlencode({**tls, 'server_sync': 'true', 'blob_dir': layout.cache_directory + '/blobs',
+    query = urlencode({**tls, 'blob_dir': layout.cache_directory + '/blobs',
                        'blob_cache_size': '10GB',
                        **{'other_' + key: value for key, value in second.items()}}, safe='/:')
     return {**_certificate(ca, APPLICATION, tls),

@@ -141,7 +141,7 @@ def work_in_a_worker(database: ZODB.DB) -> None:
 
 def transfer_blobs() -> None:
     """Parts and blobs go to and from the bucket concurrently, and only that loads boto3."""
-    writer, reader = Storage(masters, cluster), Storage(masters, cluster, server_sync=True)
+    writer, reader = Storage(masters, cluster), Storage(masters, cluster)
     assert 'boto3' not in sys.modules
     blobs = {'small': b'small', 'large': bytes(PART + 1)}
     places = commit(writer, **blobs)
@@ -154,7 +154,7 @@ def transfer_blobs() -> None:
 
 def main() -> None:
     limits.READ_PATIENCE = 15           # the machine may be busy
-    database = ZODB.DB(Storage(masters, cluster, server_sync=True))
+    database = ZODB.DB(Storage(masters, cluster))
     threads = [threading.Thread(target=count, args=(database, 5)) for _ in range(5)]
     for thread in threads:
         thread.start()

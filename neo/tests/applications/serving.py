@@ -56,7 +56,7 @@ def opened() -> tuple[Any, Callable[..., dict[str, int]]]:
 
     from neo.client.Storage import Storage
     database = ZODB.DB(Storage(os.environ['NEO_MASTERS'], os.environ['NEO_CLUSTER'],
-                               server_sync=True, client='served', var=os.environ['NEO_VAR']))
+                               client='served', var=os.environ['NEO_VAR']))
 
     def count(more: int = 1) -> dict[str, int]:
         """Who has had how many, as the transaction sees it."""

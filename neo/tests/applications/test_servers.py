@@ -159,7 +159,7 @@ READS = """
 import os, time, ZODB
 from neo.client.Storage import Storage
 
-database = ZODB.DB(Storage(%r, %r, server_sync=True))
+database = ZODB.DB(Storage(%r, %r))
 
 def application(environ, start_response):
     with database.transaction() as connection:

@@ -17,7 +17,6 @@ DATABASE = '''%%import neo.client
     <NEOStorage>
         master_nodes %s
         name %s
-        server-sync true
         blob-dir $INSTANCE/var/blobs
         %s
     </NEOStorage>

@@ -16,7 +16,6 @@ from .test_restores import assert_same, interrupt, restore, stored
 @pytest.fixture
 def upgraded() -> Iterator[Cluster]:
     with Cluster(admin=True, cluster_version='2.2') as cluster:
-        cluster.options['server_sync'] = True   # so that `sync` waits for the finalized table
         cluster.wait_running()
         yield cluster
 

@@ -113,7 +113,7 @@ def test_a_reader_sees_no_mixture(single: Site, tmp_path: Path, cache_size: int)
             connection.root().update({key: PersistentMapping(of=name) for key in 'abc'})
     single.storage.close()
     refresh('old')
-    storage = cluster.client(read_only=True, server_sync=True, cache_size=cache_size)
+    storage = cluster.client(read_only=True, cache_size=cache_size)
     manager = transaction.TransactionManager()
     with closing(ZODB.DB(storage)) as db:
         root = db.open(manager).root()

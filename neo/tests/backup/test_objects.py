@@ -13,7 +13,7 @@ from .sites import BLOB, Site, address, fails, succeeds
 
 @on_both_media
 def test_what_is_gone_comes_back_and_the_rest_stays(site: Site) -> None:
-    with closing(ZODB.DB(site.cluster.client(server_sync=True))) as db:
+    with closing(ZODB.DB(site.cluster.client())) as db:
         with db.transaction() as connection:
             folder = connection.root()['folder'] = PersistentMapping()
             shared = connection.root()['shared'] = PersistentMapping(value='old')

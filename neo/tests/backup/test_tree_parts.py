@@ -107,7 +107,7 @@ class Scene:
 
     def __init__(self, site: Site) -> None:
         self.site = site
-        self.db = ZODB.DB(site.cluster.client(server_sync=True))
+        self.db = ZODB.DB(site.cluster.client())
         self.connection = self.db.open(TransactionManager())
         self.commit = self.connection.transaction_manager.commit
 

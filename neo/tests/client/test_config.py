@@ -40,13 +40,13 @@ def test_all_keys(nobody, tmp_path):
         logfile %s
         wait no
         wait-timeout 2s
-        server-sync on
+        server-sync off
         pack-gc false
         ''' % (nobody, tmp_path / 'log'))
     assert storage.getName() == 'test'              # its id is not known
     assert storage.isReadOnly() and storage.supportsUndo() and storage
     assert storage.cache_statistics()['max_bytes'] == 5 << 20
-    assert storage._access.core.wait_timeout == 2 and storage._server_sync
+    assert storage._access.core.wait_timeout == 2 and not storage._server_sync
     storage.close()
     storage.close()
 

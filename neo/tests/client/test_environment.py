@@ -24,7 +24,7 @@ def test_values() -> None:
 
 def test_a_host_name_suffices() -> None:
     assert environment.options({'NEO_MASTERS': 'db'}) == {
-        'master_nodes': 'db:10000', 'name': 'main', 'server_sync': True}
+        'master_nodes': 'db:10000', 'name': 'main'}
 
 
 def test_variables_override_the_keys_of_the_section() -> None:

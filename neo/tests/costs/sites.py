@@ -60,7 +60,7 @@ class Site:
     def client(self, cache_size: int = 0, read_ahead: bool = False) -> Any:
         """Return a new Storage that is connected to all storages, and has its ids."""
         storage = self.cluster.client(cache_size=cache_size, read_ahead=read_ahead,
-                                      server_sync=True, slow_after=0)
+                                      slow_after=0)
         self.meter.watch(storage)
         storage.new_oid()
         storage.tpc_abort(begin(storage))

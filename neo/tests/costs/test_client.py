@@ -136,7 +136,7 @@ def test_last_transaction(site: Site) -> Cost:
     return expect(site.meter(lambda: [storage.lastTransaction() for _ in site.oids]), 0)
 
 
-@checks('`sync` (with `server-sync`)', '1')
+@checks('`sync`', '1')
 @linear()
 def test_sync(site: Site) -> Cost:
     storage = site.client()

@@ -45,7 +45,7 @@ class Site:
     def __init__(self, cluster: Any, storage: Any = None) -> None:
         self.cluster = cluster
         if storage is None:             # it must see what other clients have just repaired
-            storage = cluster.client(server_sync=True)
+            storage = cluster.client()
         self.db = ZODB.DB(storage)
         self.connection = self.db.open()
         self.root = self.connection.root()

@@ -199,7 +199,7 @@ def test_reachable_is_what_a_pack_keeps_whatever_the_detours(site: Site, seed: i
     for page in chance.sample(pages, 10):
         site.lose(page)
     oids = [0, *[u64(page._p_oid) for page in pages]]
-    storage = site.cluster.client(server_sync=True)
+    storage = site.cluster.client()
 
     def search() -> list[tuple[set[int], list[tuple[int, int]]]]:
         storage.sync()

@@ -231,8 +231,7 @@ class Site:
         """The application, which keeps running, with its caches, whatever happens."""
         if self._db is None:
             with ExitStack() as on_error:
-                storage = on_error.enter_context(closing(
-                    self.client(server_sync=True, retry_after_vote=False)))
+                storage = on_error.enter_context(closing(self.client()))
                 self._db = ZODB.DB(storage, pool_size=20)
                 on_error.pop_all()
         return self._db

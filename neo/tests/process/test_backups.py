@@ -58,7 +58,7 @@ def test_the_commands(tmp_path: Path) -> None:
         (tmp_path / 'neo.conf').write_text('\n'.join([
             '[DEFAULT]', 'cluster = main', 'masters = %s' % cluster.masters,
             *['%s = %s' % it for it in tls.items()], '[admin]', 'bind = %s' % cluster.admin_port]))
-        db = ZODB.DB(cluster.client(server_sync=True))
+        db = ZODB.DB(cluster.client())
         count(1)
         then = moment(int.from_bytes(db.lastTransaction(), 'big') + 200)
         assert '/main has cluster main up to' in run(first)

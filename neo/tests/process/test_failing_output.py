@@ -139,7 +139,7 @@ def test_ctrl_c_completes_a_migration_whose_tee_has_ended(tmp_path: Path):
     with Cluster() as cluster, failing(CLOSED) as pipe:
         words = command('neomigrate', '--follow', '-s', path, '-d', cluster.masters,
                         '-c', cluster.name)
-        storage = cluster.client(server_sync=True)
+        storage = cluster.client()
 
         def has_last() -> bool:
             storage.sync()

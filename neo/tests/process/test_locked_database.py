@@ -39,7 +39,7 @@ def edit(db: Any) -> None:
 
 def visit(cluster: Cluster, directory: Any) -> int:
     """Start an application, and read in each way.  Return the number of edits."""
-    with closing(ZODB.DB(cluster.client(blob_dir=str(directory), server_sync=True))) as db:
+    with closing(ZODB.DB(cluster.client(blob_dir=str(directory)))) as db:
         with db.transaction() as connection:
             root = connection.root()
             with root['file'].open() as file:

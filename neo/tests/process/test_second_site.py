@@ -60,7 +60,7 @@ class Site:
                                 *words)
 
     def open(self) -> Any:
-        return self._stack.enter_context(closing(ZODB.DB(self.cluster.client(server_sync=True))))
+        return self._stack.enter_context(closing(ZODB.DB(self.cluster.client())))
 
     def stored(self) -> list[Any]:
         """Which revisions there are, the chunks of blobs included."""
@@ -218,11 +218,11 @@ def test_backups_continue_across_switchovers_between_two_engines(tmp_path: Path)
                 'neoadmin', 'admin', '--bind', here.admin_port, '--upstream-cluster', there.name,
                 '--upstream-masters', there.masters, '--rescue-dir', tmp_path)
             here.start()
-        dbs = [ZODB.DB(paris.client(server_sync=True))]
+        dbs = [ZODB.DB(paris.client())]
         wait_for(lambda: not lyon.ctl('set', 'cluster', 'STARTING_BACKUP')[1], 'lyon follows',
                  interval=.1)
         wait_for(lambda: lyon.describe().last_tid, 'lyon has the root object')
-        dbs.append(ZODB.DB(lyon.client(server_sync=True)))
+        dbs.append(ZODB.DB(lyon.client()))
         for site in paris, lyon:
             site.process('backup', 'neo.scripts.neobackup', '-m', site.masters, '-c', site.name,
                          '--follow', tmp_path / site.name)

@@ -12,8 +12,6 @@ from .retry_site import Site
 @pytest.fixture
 def cluster(request):
     with Cluster(**getattr(request, 'param', {})) as cluster:
-        # Each sync() hears of all that others have committed.
-        cluster.options['server_sync'] = True
         yield cluster
 
 

@@ -31,7 +31,7 @@ class Site(ExitStack):
         with self.db.transaction() as connection:
             for name in 'abc':
                 connection.root()[name] = Page(value=0)
-        self.rival = cluster.client(server_sync=True)
+        self.rival = cluster.client()
         self.other = self.enter_context(closing(ZODB.DB(wrap(self.rival))))
         self.pool = self.enter_context(ThreadPoolExecutor())
         self.manager = transaction.TransactionManager()

@@ -52,7 +52,6 @@ def proxy() -> Iterator[FaultyStore]:
 @pytest.fixture(scope='module')
 def shared() -> Iterator[Cluster]:
     with Cluster(2, 1, admin=True) as cluster:
-        cluster.options['server_sync'] = True
         yield cluster
 
 
@@ -429,7 +428,7 @@ def test_a_standby_reads_and_after_its_promotion_writes(tmp_path: Path) -> None:
         bucket, first, second = use_bucket(paris), content(), content()
         place = commit(paris.client(), first=first)['first']
         catch_up(lyon, u64(place[1]))
-        storage = lyon.client(server_sync=True)
+        storage = lyon.client()
         assert storage.isReadOnly() and read(storage, place) == first
         lyon.ask(STOP, 30)
         place = commit(lyon.client(), second=second)['second']

@@ -35,7 +35,6 @@ def in_child(function: Callable[[], Any]) -> tuple[int, int]:
 @pytest.fixture(scope='module')
 def cluster() -> Iterator[Cluster]:
     with Cluster() as cluster:
-        cluster.options['server_sync'] = True
         yield cluster
 
 

@@ -26,7 +26,6 @@ from .calls import begin, commit, soon, switching_often
 @pytest.fixture
 def cluster():
     with Cluster(storages=2) as cluster:
-        cluster.options['server_sync'] = True
         yield cluster
 
 

@@ -12,7 +12,6 @@ NEO = '''
     <NEOStorage>
         master_nodes %(masters)s
         name %(name)s
-        server-sync true
     </NEOStorage>'''
 ZLIB = '''
     <zlibstorage>%s

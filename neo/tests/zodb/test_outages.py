@@ -164,7 +164,7 @@ def test_the_outcome_of_finish(cluster, event):
     retried(commit, other, (z64, result or tid, b'2'))
 
 
-@pytest.mark.parametrize('retry, error', [(True, ConflictError), (False, FailedAfterVote)])
+@pytest.mark.parametrize('retry, error', [(None, ConflictError), (False, FailedAfterVote)])
 def test_an_error_after_the_vote_need_not_be_retried(cluster, retry, error):
     """The only storage crashes, and with it the vote."""
     storage, other = cluster.client(retry_after_vote=retry), cluster.client()
@@ -176,7 +176,7 @@ def test_an_error_after_the_vote_need_not_be_retried(cluster, retry, error):
     retried(commit, other, (z64, tid, b'2'))
     with pytest.raises(error) as caught:
         storage.tpc_finish(txn)
-    assert isinstance(caught.value, TransientError) == retry
+    assert isinstance(caught.value, TransientError) == (retry is None)
     with pytest.raises(ConflictError):          # before the vote, nothing changes
         commit(storage, (z64, tid, b'3'))
 

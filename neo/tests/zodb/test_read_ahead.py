@@ -138,7 +138,7 @@ def test_random_reads_are_cached_one_load_later(site: Any) -> None:
 
 def test_an_object_that_was_read_ahead_follows_later_commits(site: Any) -> None:
     cluster, oids = site
-    one, other = (ZODB.DB(ZlibStorage(cluster.client(server_sync=True))) for _ in range(2))
+    one, other = (ZODB.DB(ZlibStorage(cluster.client())) for _ in range(2))
     manager = transaction.TransactionManager()
     old = one.open(manager)
     for oid in oids[5000:5040]:
@@ -158,7 +158,7 @@ def test_an_object_that_was_read_ahead_follows_later_commits(site: Any) -> None:
 def test_objects_that_others_have_changed_come_together(site: Any) -> None:
     cluster, oids = site
     changed = oids[5000::31]
-    with (closing(ZODB.DB(ZlibStorage(cluster.client(server_sync=True)))) as db,
+    with (closing(ZODB.DB(ZlibStorage(cluster.client()))) as db,
           closing(ZODB.DB(ZlibStorage(cluster.client()))) as editor):
         for number in range(3):
             with editor.transaction() as connection:

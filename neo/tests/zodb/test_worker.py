@@ -42,12 +42,12 @@ class Scrambling(ZlibStorage):      # type: ignore[misc]
 class Site:
 
     def __init__(self, cluster: Any) -> None:
-        self.cluster, self.worker = cluster, cluster.client(server_sync=True)
+        self.cluster, self.worker = cluster, cluster.client()
         self.candidates, self._keys = 0, count(1)
         self.db: Any = None
 
     def open(self, wrapper: Any = lambda storage: storage) -> 'Site':
-        self.db = ZODB.DB(wrapper(self.cluster.client(server_sync=True)))
+        self.db = ZODB.DB(wrapper(self.cluster.client()))
         return self
 
     @contextmanager
@@ -98,7 +98,7 @@ class Site:
                                  [u64(oid)])
         self.cluster.start()
         wait_complete(self.cluster)
-        self.worker = self.cluster.client(server_sync=True)
+        self.worker = self.cluster.client()
 
     def has(self, oid: bytes) -> bool:
         self.worker.sync()

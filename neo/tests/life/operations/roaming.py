@@ -22,8 +22,7 @@ def roam(life: Life) -> None:
         if life.roaming:
             life.roaming[0].close()
         life.roaming = ZODB.DB(other.client(
-            other_name=live.name, other_masters=live.cluster.masters, server_sync=True,
-            retry_after_vote=False)), generations
+            other_name=live.name, other_masters=live.cluster.masters)), generations
     db = life.roaming[0]
     if not poll(lambda: db.storage.statistics()['cluster'] == live.name, DEADLINE, .05):
         raise Violation('wrong site', 'the application does not move to %s' % live)

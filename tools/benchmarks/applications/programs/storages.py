@@ -28,7 +28,7 @@ def storage_uri(settings: Settings) -> str:
     if settings.uses_zeo:
         return 'zeo://%s' % address
     _verify_tree(settings)
-    return 'neo://%s@%s' % (CLUSTER, address)
+    return 'neo://%s@%s?server_sync=false' % (CLUSTER, address)
 
 
 def mount_sessions(db: ZODB.DB) -> None:
