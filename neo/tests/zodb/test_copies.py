@@ -61,7 +61,7 @@ def test_the_cache_is_read_without_a_primary_and_outlives_it():
     """What another client commits before this one is connected again is seen, and nothing else is
     loaded anew."""
     with Cluster(storages=2, replicas=1) as cluster:
-        db = ZODB.DB(cluster.client())
+        db = ZODB.DB(cluster.client(server_sync=False))
         with db.transaction() as connection:
             for name in 'kept', 'changed':
                 connection.root()[name] = PersistentMapping(value=0)
