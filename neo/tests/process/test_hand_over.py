@@ -36,8 +36,9 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalCluster]:
 
 @pytest.fixture
 def db(cluster: LocalCluster, tmp_path: Path) -> Iterator[ZODB.DB]:
+    # The only other participant is Between, which commits nothing.
     db = ZODB.DB(Storage(master_nodes=str(cluster.ports[0]), name=cluster.name,
-                         blob_dir=str(tmp_path / 'blobs')))
+                         blob_dir=str(tmp_path / 'blobs'), retry_after_vote=True))
     yield db
     db.close()
 
