@@ -29,6 +29,9 @@ class Runs(NamedTuple):
         is_scheduled = gap <= self.gap * IRREGULARITY and self.gap <= LONGEST_SCHEDULE
         if gap > keep / 2 and not is_scheduled:
             return Runs(time, time, gap)
+        if gap < -keep / 2:
+            # The clock was corrected, so its jump was no schedule, and must not excuse another.
+            return Runs(time, min(self.jump, time))
         if time < self.jump + keep:
             return Runs(time, min(self.jump, time), self.gap)
         # Frequent runs show that the jump was no schedule, so it must not excuse a later one.

@@ -21,10 +21,10 @@ class SystemClock:
         if abs(step - self._steady_step) > NOISE:
             self._steady_step = step
             self._steady_since = now
-        if now - self._steady_since < LASTING:
-            return
         change = max(0.0, step) - self.followed
-        if abs(change) > NOISE and change <= LARGEST:
+        has_lasted = now - self._steady_since >= LASTING
+        # A correction counts at once: a single commit would make the wrong step permanent.
+        if change < -NOISE or (has_lasted and NOISE < change <= LARGEST):
             self.followed = max(0.0, step)
 
     def will_follow(self) -> bool:

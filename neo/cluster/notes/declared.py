@@ -243,6 +243,16 @@ class SlowClock(NamedTuple):
     ended: int                  # the time at which a right clock took over, or 0
 
 
+class Run(NamedTuple):
+    """A period in which a primary has served."""
+    start: int
+    seconds: int
+
+    @property
+    def end(self) -> int:
+        return self.start + self.seconds
+
+
 class WaitingPack(NamedTuple):
     """A client's pack that waits for a standby."""
     tid: int
@@ -287,6 +297,9 @@ CHOSEN_POLICIES = _declare(
 SLOW_CLOCK = _declare(
     'slow clock', SlowClock, LAZY,
     if_lost='Tids that look older than they are can be packed early.')
+UPTIME = _declare(
+    'uptime', Run, LAZY,
+    if_lost='The downtime before the last transaction counts towards the age of the history.')
 WAITING_PACK = _declare(
     'waiting pack', WaitingPack, LAZY,
     if_lost='The pack starts without waiting for the standby.')

@@ -8,6 +8,7 @@ from ...protocol.types import ClusterState, NodeKind, TableKey
 from ..base import MasterBase
 from ..leading.election import settle_voters
 from ..leading.still_primary import Confirmation
+from ..new_timelines import latest_event
 from ..past_cells import BEFORE_ALL
 from .buckets.blob_deletion import BlobDeletion
 from .checks.check_every import ContinuousCheck
@@ -47,6 +48,7 @@ from .history.staging_mark import StagingMark
 from .history.standby_waits import StandbyWaits
 from .history.suspended_packs import SuspendedPacks
 from .history.truncation import Truncation
+from .history.uptime import Uptime
 from .reachability.bypass import Bypass
 from .reachability.bypass_times import BypassTimes
 from .reachability.exclusions import Exclusions
@@ -81,7 +83,8 @@ class Serving:
         self.bypass_times = BypassTimes(node, tables, storages, master.notes)
 
         # Commits.
-        self.clock = Clock(node, list(tables.present()), last_given)
+        self.clock = Clock(node, list(tables.present()), last_given,
+                           latest_event(tables, tables.in_force, master.notes))
         transactions = self.transactions = Transactions(
             tables, last_told, last_given, on_end=self._conclude)
         self.clock_watch = ClockWatch(node, tables, master.notes, self.clock, transactions,
@@ -99,15 +102,16 @@ class Serving:
         self.awaited_restore = AwaitedRestore(tables, transactions, master.notes,
                                               self.completeness, tables.in_force.term)
         limits = master.amounts.holds
+        self.uptime = Uptime(node, tables.term, master.notes, self.clock.cautious_time, last_told)
         self.registry = Registry(master.cluster.id, tables, master.backups, master.notes, limits,
-                                 self.clock.cautious_time)
+                                 self.uptime)
         self.backup_turns = BackupTurns(node, members, master.notes, self.confirmation,
                                         self.oids.flush)
-        self.holds = Holds(node, members, tables, transactions, self.clock, self.registry, limits)
+        self.holds = Holds(node, members, tables, transactions, self.clock, self.uptime,
+                           self.registry, limits)
         lagging = LaggingCopies(members, tables, self.holds, exclusions.is_bypassed, limits)
         self.limited_holds = LimitedHolds(node, tables, self.clock, self.holds, lagging,
-                                          self.registry, master.notes, limits, last_told,
-                                          self.clock_watch.gaps)
+                                          self.registry, master.notes, limits, last_told)
 
         # Copies.
         bypass = Bypass(
@@ -181,7 +185,7 @@ class Serving:
         self.collecting = Collecting(node, members, tables, transactions, self.holds, master.notes,
                                      master.amounts.collect, self.standby_waits, self.completeness,
                                      self.packing, lagging, self.ends_with_migration)
-        self.deletion = BlobDeletion(node, members, tables, transactions, self.clock, master.notes,
+        self.deletion = BlobDeletion(node, members, tables, transactions, self.uptime, master.notes,
                                      master.amounts.collect)
         suspended_packs = SuspendedPacks(node, tables, master.notes, self.completeness,
                                          self.sites.drills, self.staging)

@@ -30,8 +30,10 @@ from .test_off_site import follow
     (10, [0, 7, 14, 21, 28, 400], [7, 14, 400]),
     (10, [0, 30, 35, 40, 45, 50, 81], [30, 35, 81]),
     (10, [0, 7, 14, 21, 21.1, 28, 28.1, 35], [7, 14]),
+    (10, [0, 20, 1, 21, 26], [20, 1, 21, 26]),
+    (1, [0, .3, 1, 1.3, 2, 2.3, 3, 3.3, 4], [1, 1.3, 3, 3.3]),
 ], ids=['half', 'pause', 'two wrong years', 'corrected', 'weekly', 'a pause is no schedule',
-        'repeated runs'])
+        'repeated runs', 'the same wrong clock twice', 'off every night'])
 def test_a_jump_suspends_the_expiry_for_one_period(tmp_path: Path, keep: int, days: list[float],
                                                    suspended: list[float]) -> None:
     said: list[str] = []

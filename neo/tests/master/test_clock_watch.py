@@ -110,6 +110,85 @@ def test_other_steps_wait_for_a_restart(step: int) -> None:
     assert gap.last >= site.serving.transactions.last_told
 
 
+@pytest.mark.parametrize('lasts', [LASTING + 5, 3 * LASTING])
+def test_a_step_that_no_tid_has_used_is_taken_back_at_once(lasts: float) -> None:
+    site = Site()
+    site.set_clock(12 * HOUR, 5)
+    assert site.lead() == 0
+    site.wait(lasts)
+    promised = site.idle().until
+    site.set_clock(0, 2)
+    assert (site.lead(), site.warning, site.gaps()) == (0, '', [])
+    assert promised < site.serving.transactions.last_told
+    site.next_term()
+    assert site.lead() == 0
+
+
+def test_a_step_that_a_tid_has_used_stays() -> None:
+    site = Site()
+    site.set_clock(HOUR, LASTING + 5)
+    assert site.lead() == HOUR
+    site.set_clock(0)
+    assert site.lead() == HOUR and STAYS in site.warning
+    last = site.serving.transactions.last_told
+    site.next_term()
+    assert site.write(oids=(0,)) > last
+
+
+def test_only_the_unused_step_is_taken_back() -> None:
+    site = Site()
+    site.set_clock(HOUR, LASTING + 5)
+    assert site.lead() == HOUR
+    real = site.gaps()
+    site.set_clock(5 * HOUR, LASTING + 5)
+    site.set_clock(400 * DAY)
+    site.set_clock(HOUR)
+    assert (site.lead(), site.warning, site.gaps()) == (HOUR, '', real)
+    site.set_clock(2 * HOUR)
+    assert time_of(site.gaps()[-1].first) == pytest.approx(site.talk.now + HOUR, abs=5)
+
+
+def test_no_gap_is_left_in_the_future() -> None:
+    site = Site()
+    site.set_clock(HOUR, LASTING + 5)
+    site.set_clock(400 * DAY)
+    site.set_clock(-60)
+    gap, = site.gaps()
+    assert (gap.ahead, gap.is_open) == (60, True)
+    assert gap.first < site.write(oids=(0,)) < tid_at(site.talk.now + 1)
+
+
+@pytest.mark.parametrize('lead', [0, HOUR])
+def test_the_next_term_takes_back_a_step_only_if_it_is_unused(lead: int) -> None:
+    site = Site()
+    site.set_clock(HOUR, LASTING + 5)
+    if lead:
+        site.write(oids=(0,))
+    site.next_term(clock=HOUR)
+    site.set_clock(0)
+    assert site.lead() == lead
+
+
+def test_a_step_that_returns_has_to_last_again() -> None:
+    site = Site()
+    site.set_clock(HOUR, LASTING + 5)
+    site.set_clock(0, 60)
+    site.set_clock(HOUR)
+    assert site.lead() == 0
+    site.wait(LASTING)
+    assert site.lead() == HOUR
+
+
+def test_a_step_that_is_taken_back_ages_no_history() -> None:
+    site = Site()
+    site.set_clock(12 * HOUR, LASTING + 5)
+    site.set_clock(0)
+    site.jump(HOUR)
+    recent = site.write(oids=(0,))
+    site.jump(HOUR - 5)
+    assert site.serving.automatic_packs.wanted(HOUR) < recent
+
+
 def test_a_small_step_is_followed_without_a_warning() -> None:
     site = Site()
     site.set_clock(4)

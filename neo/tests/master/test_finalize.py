@@ -8,6 +8,7 @@ from neo.cluster.notes.declared import DIRECTORIES
 from neo.cluster.table.cluster_version import TOO_OLD
 from neo.cluster.table.policies import KEEP_HISTORY
 from neo.master.serving.history.registry import Dependent, Registry
+from neo.master.serving.history.uptime import Uptime
 from neo.master.serving.settings.finalize import RECONNECTING
 from neo.protocol.packets import (DescribeSite, Error, Finalize, Follow, ForgetAdmin, HoldHistory,
                                   KeepBackup, RelaySite, ReleaseHold, ReportBackup, RequestTerm,
@@ -160,8 +161,9 @@ def test_one_upgraded_copy_does_not_vouch_for_the_others() -> None:
     node = settled().talk.node
 
     def read() -> Registry:
+        uptime = Uptime(node, node.tables.term, node.notes, lambda: 200, last_tid=0)
         return Registry(node.cluster.id, node.tables, node.backups, node.notes, node.amounts.holds,
-                        lambda: 200)
+                        uptime)
     node.notes.learn((Note('directories', 0, 0, (0xb1, 0, 100, 0xb2, 0, 100), ()),))  # of NEO 2.2
     read().put(Dependent(HoldKind.BACKUP, 0xb1, 5, 200, name='db1:/backup', release='2.3'))
     assert [entry.key for entry in read().not_upgraded(HoldKind.BACKUP)] == [0xb2]

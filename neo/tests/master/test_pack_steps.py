@@ -427,7 +427,8 @@ def test_a_slow_clock_is_noted_even_if_no_pack_is_due() -> None:
     site.next_term()
     site.jump(20)
     site.run(3)
-    assert 'whose clock was behind' in site.serving.automatic_packs.status().text
+    hold, = site.serving.limited_holds.without_snapshots(DAY)
+    assert 'whose clock was behind' in hold.holder
 
 
 # -- the holds of clients -------------------------------------------------------------------------

@@ -22,6 +22,7 @@ from ..advice import advised
 from ..advice.following import Simulated
 from .clusters import Neoctl, disk
 
+YEAR = 365 * 86400
 HOLDS = HoldLimits(snapshot=40, backup=80, standby=60, storage=40, reconnect=10)
 SHORT = AMOUNTS._replace(holds=HOLDS, packs=PackCadence(shortest=3, least=10_000))
 
@@ -63,6 +64,14 @@ class Site(Simulation):
     def fail_over(self) -> None:
         self.kill('M1')
         self.restart('M1')
+        assert self.run_for(30, self.running)
+
+    def reboot(self, ahead: float) -> None:
+        """Start all machines again, with their clocks so far ahead of the simulation's."""
+        self.kill('M1', 'S1', 'S2')
+        for name in 'M1', 'S1', 'S2':
+            self.world.machines[name].clock_offset = ahead
+        self.restart('M1', 'S1', 'S2')
         assert self.run_for(30, self.running)
 
 
@@ -271,6 +280,45 @@ def test_one_wrong_clock_removes_nothing_early(wrong: int) -> None:
     site.world.machines['M1'].clock_offset = 0
     site.fail_over()
     assert not site.packed(50) and site.packed(300)
+
+
+@pytest.mark.parametrize('clocks', [
+    [YEAR], [YEAR, YEAR], [YEAR, 2 * YEAR], [YEAR, 0, YEAR], [-YEAR, 0]], ids=str)
+def test_history_does_not_age_while_the_cluster_is_down(clocks: list[int]) -> None:
+    site = Site(kept=100).begin()
+    last = site.write()
+    for ahead in clocks:
+        site.reboot(ahead)
+        site.write()                    # a tid of that clock proves nothing either
+        assert not site.packed(25)
+    assert site.packed(130) >= last and not site.judge()
+
+
+def test_history_expires_on_a_site_that_is_off_most_of_the_time() -> None:
+    site = Site(kept=100).begin()
+    tids = []
+    for day in range(1, 9):
+        site.reboot(day * 86400)
+        tids.append(site.write())
+        packed = site.packed(35)
+        assert not any(tid <= packed for tid in tids[-2:])
+        assert all(tid <= packed for tid in tids[:-4])
+
+
+@pytest.mark.parametrize('kind, limit', [(None, HOLDS.backup), (HoldKind.STANDBY, HOLDS.standby)])
+def test_a_hold_does_not_expire_while_the_cluster_is_down(kind: int | None, limit: float) -> None:
+    site = Site().begin()
+    if kind is None:
+        site.call('report_backup', site.first, 0)
+    else:
+        site.call('hold_history', kind, site.first, 7)
+    site.kill('C2')
+    last = site.write()
+    for ahead in YEAR, 2 * YEAR:
+        site.reboot(ahead)
+        assert site.primary().serving.holds.for_copies() == site.first      # keeps the metadata
+        assert site.packed(limit * .3) == site.first and not site.report()['problem']
+    assert site.packed(limit) == last
 
 
 def test_commands_wait_for_the_running_pack_and_go_before_the_next() -> None:

@@ -23,7 +23,8 @@ from ....protocol.types import (MAX_ID, NOT_SWEPT, BlobSettings, BucketRound, Cl
 from ...members import Members
 from ...notes import Notes
 from ...tables import Tables
-from ..commit.tids import Clock, Transactions
+from ..commit.tids import Transactions
+from ..history.uptime import Uptime
 from . import deletion_status
 from .deletion_progress import Progress
 from .deletion_status import Prefix
@@ -76,9 +77,9 @@ class BlobDeletion:
     """
 
     def __init__(self, node: Node, members: Members, tables: Tables, transactions: Transactions,
-                 clock: Clock, notes: Notes, limits: CollectLimits) -> None:
+                 uptime: Uptime, notes: Notes, limits: CollectLimits) -> None:
         self._node, self._members, self._tables = node, members, tables
-        self._transactions, self._clock, self._limits = transactions, clock, limits
+        self._transactions, self._uptime, self._limits = transactions, uptime, limits
         self._prefixes: dict[bytes, Prefix] = {}
         self._round: Round | None = None
         self._confirmed: dict[bytes, tuple[BucketRound, ...]] = {}      # by standby
@@ -243,7 +244,7 @@ class BlobDeletion:
             round.admin = admins[self._turn % len(admins)]
             round.began = round.heard = node.now
             node.ask(round.admin, Sweep(
-                round.settings.generation, round.bucket, self._clock.cautious_time(),
+                round.settings.generation, round.bucket, self._uptime.total(),
                 self._take_confirmations(round.bucket)), round)
         return round.heard + self._limits.silence
 

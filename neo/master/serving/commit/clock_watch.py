@@ -37,6 +37,8 @@ class ClockWatch:
         self._is_first_look = True
         # The starts of the gaps that a further step has closed, since tids were last moved.
         self._unfollowed: set[int] = set()
+        # The starts of the gaps that tids have followed, with the clock's offset until then.
+        self._followed: dict[int, float] = {}
         self._start = self._present()       # of the next gap: tids were right until then
         self._inherited_end = max(transactions.last_given,
                                   latest_event(tables, tables.in_force, notes))
@@ -50,7 +52,10 @@ class ClockWatch:
 
     def look(self) -> None:
         """Call this after each look at the system's clock."""
+        if self._clock.take_back():
+            self._empty_taken_back()
         end = self._present()
+        offset = self._clock.offset
         has_followed = self._clock.follow()
         system = self._node.system_time()
         behind = round(system - self._clock.time())
@@ -66,6 +71,8 @@ class ClockWatch:
                 self._close_unless(behind, self._inherited_end)
         elif has_followed or behind:
             self._close_unless(behind, end)
+        if has_followed:
+            self._followed.update(dict.fromkeys(self._unfollowed, offset))
         if self._is_first_look or has_followed:
             self._unfollowed.clear()
         self._is_first_look = False
@@ -145,6 +152,14 @@ class ClockWatch:
             self._put([_emptied(gap) if gap.first in self._unfollowed else gap
                        for gap in self._noted()])
             self._unfollowed.clear()
+
+    def _empty_taken_back(self) -> None:
+        """Cancel the gaps that led to a step that was taken back, and those that began after it."""
+        self._start = self._present()
+        wrong = {first for first, offset in self._followed.items()
+                 if self._clock.offset - offset <= NOISE}
+        self._put([_emptied(gap) if gap.first in wrong or gap.first > self._start else gap
+                   for gap in self._noted()])
 
     def _note(self, behind: int) -> None:
         gaps = self._noted()

@@ -69,7 +69,7 @@ def describe_idle(master: MasterWithServing, peer: Peer, packet: DescribeIdle,
     may_lag = role_of(table) is not SiteRole.ACTIVE or table.restoring or is_imported
     until = 0
     if not may_lag:
-        until = serving.transactions.idle_until(serving.clock.agreed_time())
+        until = serving.transactions.idle_until(serving.clock.promised_time())
     now = tid_at(serving.clock.time())
     # The confirmation only shows that no other primary has committed before the request arrived.
     answer = DescribeIdle.Answer(master.tables.history_of(table), last, until, now, restores.read(),
@@ -118,10 +118,13 @@ def finish(master: MasterWithServing, peer: Peer, packet: Finish, request_id: in
         transactions.park(peer, packet, request_id)
         return
     previous = transactions.last
+    if packet.imposed:
+        time = serving.clock.time()     # an import brings its own tids, and uses no step
+    else:
+        time = serving.clock.stamp()
     try:
         transaction = transactions.finish(
-            ttid, packet.oids, packet.imposed, storages, peer, request_id,
-            serving.clock.time(), table.placement)
+            ttid, packet.oids, packet.imposed, storages, peer, request_id, time, table.placement)
     except OverflowError as error:
         raise Refused(ErrorCode.REFUSED, str(error))
     del peer.data.ttids[slot]

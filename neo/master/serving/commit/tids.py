@@ -220,7 +220,8 @@ class Clock:
     """The time for tids, which never runs ahead of what the storages consider plausible.  An offset
     is the seconds by which a storage's clock is ahead of `node.now`."""
 
-    def __init__(self, node: Node, storages: Collection[Peer], last_tid: int) -> None:
+    def __init__(self, node: Node, storages: Collection[Peer], last_tid: int,
+                 last_event: int) -> None:
         self._node = node
         self._followed = followed_offsets(storages)
         offsets = [peer.data.clock_offset for peer in storages]
@@ -230,6 +231,9 @@ class Clock:
         self._lag = votes[len(votes) // 2]      # of `node.now`, behind half of the nodes
         self._offset = clock_correction(node, self._followed.values())      # added to `node.now`
         self._offsets = [(node.now, self._offset)]      # of this term, each with its start
+        self._used = min(0.0, self._offset)             # the offset that cannot be taken back
+        if time_of(max(last_tid, last_event)) > node.now + self._used:
+            self._used = self._offset
         if self._offset < node.system_clock.followed:
             node.log('the clock of this master is %.0f s ahead of those of all storages: it is not'
                      ' used for tids', node.system_clock.followed - self._offset,
@@ -250,6 +254,15 @@ class Clock:
     def time(self) -> float:
         return self._node.now + self._offset
 
+    @property
+    def offset(self) -> float:
+        return self._offset
+
+    def stamp(self) -> float:
+        """Return the time for a tid, or for an event that later tids must follow."""
+        self._used = self._offset
+        return self._node.now + self._offset
+
     def learn(self, storage: str, offset: float) -> None:
         """Record a storage's offset, with the steps of its clock that have lasted."""
         self._followed[storage] = offset
@@ -264,8 +277,24 @@ class Clock:
         self._offsets.append((self._node.now, offset))
         return True
 
+    def take_back(self) -> bool:
+        """Undo the steps that have ended before `stamp` used them.  Return whether there were any.
+        """
+        offset = max(self._used, clock_correction(self._node, self._followed.values()))
+        if self._offset - offset <= NOISE:
+            return False
+        self._node.log("tids follow the system's clock back, by %.0f s: none has used that step",
+                       self._offset - offset)
+        self._offset = offset
+        self._offsets = [(start, min(earlier, offset)) for start, earlier in self._offsets]
+        return True
+
+    def promised_time(self) -> float:
+        """Return a time that no later tid is before, for the end of a backup."""
+        return min(self.agreed_time(), self._node.now + self._used)
+
     def agreed_time(self) -> float:
-        """Return a time that tids and most nodes have reached, for the end of a backup."""
+        """Return a time that tids and most nodes have reached."""
         votes = sorted([self._node.system_clock.followed, *self._followed.values()])
         return max(0.0, self._node.now + min(self._offset, votes[(len(votes) - 1) // 2]))
 
@@ -274,12 +303,10 @@ class Clock:
         follows no step: that would end holds, and age the tids that were given before."""
         return max(0.0, self._node.now + self._behind)
 
-    def time_before(self, seconds: float) -> float:
-        """Return `cautious_time` as it was so long ago, with the steps that tids had followed by
-        then.  So the tids up to that time are really so old."""
+    def followed_before(self, seconds: float) -> float:
+        """Return by how much tids had followed steps so long ago, in this term."""
         then = self._node.now - seconds
-        followed = [offset for start, offset in self._offsets if start <= then]
-        return max(0.0, self.cautious_time() - seconds + max([0.0, *followed]))
+        return max([0.0, *[offset for start, offset in self._offsets if start <= then]])
 
     def ahead(self, tid: int) -> float:
         """Return how many seconds `tid` is ahead of every clock."""

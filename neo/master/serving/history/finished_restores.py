@@ -79,7 +79,7 @@ class FinishedRestores:
         table = self._tables.in_force
         last = self._transactions.last_told
         after = max(last, latest_event(self._tables, table, self._notes))
-        time = min(max(tid_at(self._clock.time()), after + 1), MAX_TID)
+        time = min(max(tid_at(self._clock.stamp()), after + 1), MAX_TID)
         end = RestoreEnd(self._tables.history_of(table), time, last, source.cluster_id)
         put_ends(self._notes, [*noted_ends(self._notes), NotedEnd(end, False)])
         return True

@@ -1,14 +1,12 @@
 """The limits of the holds on automatic packs, and the warnings before one is passed."""
 import logging
-from collections.abc import Callable, Iterable
 
 from ....cluster.formatting import duration
 from ....cluster.ids import time_of, utc
 from ....cluster.nodes.node import Node
 from ....cluster.notes.declared import SLOW_CLOCK, SlowClock
 from ....cluster.table.policies import KEEP_HISTORY, POLICIES
-from ....protocol.limits import CLOCK_TOLERANCE, HoldLimits
-from ....protocol.types import ClockGap
+from ....protocol.limits import HoldLimits
 from ...notes import Notes
 from ...tables import Tables
 from ..commit.tids import Clock
@@ -25,10 +23,9 @@ class LimitedHolds:
 
     def __init__(self, node: Node, tables: Tables, clock: Clock, holds: Holds,
                  lagging: LaggingCopies, registry: Registry, notes: Notes, limits: HoldLimits,
-                 last_told: int, clock_gaps: Callable[[], Iterable[ClockGap]]) -> None:
+                 last_told: int) -> None:
         self._node, self._tables, self._clock, self._lagging = node, tables, clock, lagging
         self._holds, self._registry, self._notes, self._limits = holds, registry, notes, limits
-        self._clock_gaps = clock_gaps
         self._first_tid = last_told     # of the term
         self._snapshots: list[Hold] = []
         self._stopped_at = 0.0          # since when there have been such snapshots
@@ -49,17 +46,6 @@ class LimitedHolds:
             ended = int(now)
             self._notes.put(SLOW_CLOCK, SlowClock(tid, ended))
         return [Hold(holder, tid, ended + kept)] if is_noted else []
-
-    def _of_gaps(self, kept: int) -> list[Hold]:
-        """So do the tids of a gap, once a restart has taken its step up.  A gap that is open, or
-        ends in the future, has not aged them, and may come from a wrong jump."""
-        now = self._holds.now()
-        packed = self._tables.in_force.packed
-        ends = [(gap.first, time_of(gap.last) + gap.behind)
-                for gap in self._clock_gaps()
-                if gap.behind and not gap.is_open and packed < gap.last]
-        return [Hold("the tids that were behind the system's clock", tid, end + kept)
-                for tid, end in ends if end - CLOCK_TOLERANCE < now < end + kept]
 
     # -- limits ---------------------------------------------------------------------------------
     def _limited(self, kept: int) -> list[Hold]:
@@ -91,8 +77,7 @@ class LimitedHolds:
         return min([hold.tid for hold in self._of_dependents()], default=None)
 
     def without_snapshots(self, kept: int) -> list[Hold]:
-        return [*self._limited(kept), *self._of_clock(kept), *self._of_gaps(kept),
-                *self._holds.of_importers()]
+        return [*self._limited(kept), *self._of_clock(kept), *self._holds.of_importers()]
 
     def stopped_by(self, snapshots: list[Hold]) -> None:
         """Record the clients' holds if they have prevented the last attempt to pack, else []."""

@@ -23,6 +23,7 @@ from ...members import Members
 from ...tables import Tables
 from ..commit.tids import Clock, Transactions
 from .registry import BACKUP, STANDBY, Dependent, Registry
+from .uptime import Uptime
 
 AWAY = 16                       # holds of disconnected clients that are kept apart
 
@@ -45,9 +46,10 @@ class Holds:
     """The holds of one term."""
 
     def __init__(self, node: Node, members: Members, tables: Tables, transactions: Transactions,
-                 clock: Clock, registry: Registry, limits: HoldLimits) -> None:
+                 clock: Clock, uptime: Uptime, registry: Registry, limits: HoldLimits) -> None:
         self._node, self._members, self._tables = node, members, tables
         self._transactions, self._clock = transactions, clock
+        self._uptime = uptime
         self._registry, self._limits = registry, limits
         self._snapshots: dict[Peer, Hold] = {}
         self._asked: dict[Peer, float] = {}             # since when each owes an answer
@@ -61,7 +63,8 @@ class Holds:
         return self._clock.cautious_time()
 
     def time_before(self, seconds: float) -> float:
-        return self._clock.time_before(seconds)
+        """Return the time of the tids since which the cluster has run for so many seconds."""
+        return self._uptime.time_before(seconds) + self._clock.followed_before(seconds)
 
     # -- what is held ---------------------------------------------------------------------------
     def copies(self, kept: int) -> list[Hold]:
@@ -70,7 +73,7 @@ class Holds:
         registry, holds = self._registry, []
         for entry in registry.dependents():
             limit = registry.limit(entry)
-            until = entry.time + kept + limit
+            until = registry.deadline(entry, kept)
             if entry.time:
                 holds.append(Hold(entry.title, entry.tid, until, limit, entry.id))
         self.running = {peer: self._dated(entry, entry) for peer, entry in self.running.items()}

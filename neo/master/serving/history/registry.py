@@ -4,7 +4,6 @@ Their holds on packs, the wait for standbys after an outage, and what `finalize`
 derived from this list.
 """
 import re
-from collections.abc import Callable
 from typing import NamedTuple
 
 from ....cluster.formatting import printable
@@ -21,6 +20,7 @@ from ....protocol.types import Backup, HoldKind
 from ...last_backup import Backups
 from ...notes import Notes
 from ...tables import Tables
+from .uptime import Uptime
 
 STANDBY, BACKUP = HoldKind.STANDBY, HoldKind.BACKUP
 # Notes, with the `kind` and `is_one_off` of their entries.  NEO 2.2 keeps the last two, which
@@ -65,10 +65,10 @@ class Registry:
     """One term's view of the list, which outlasts connections and terms."""
 
     def __init__(self, cluster_id: bytes, tables: Tables, backups: Backups, notes: Notes,
-                 limits: HoldLimits, now: Callable[[], float]) -> None:
+                 limits: HoldLimits, uptime: Uptime) -> None:
         self._cluster_id, self._tables, self._backups = cluster_id, tables, backups
-        self._notes, self._limits, self._now = notes, limits, now
-        self._entries = _read(notes, now())
+        self._notes, self._limits, self._uptime = notes, limits, uptime
+        self._entries = _read(notes, uptime.now())
         self._noted = dict(self._entries)
         self.unheard = {entry.key for entry in self.of_kind(STANDBY)}       # in this term
 
@@ -124,9 +124,13 @@ class Registry:
     def limit(self, entry: Dependent) -> float:
         return self._limits.standby if entry.kind == STANDBY else self._limits.backup
 
+    def deadline(self, entry: Dependent, kept: int) -> float:
+        """Return when its hold ends.  It cannot advance while the cluster is down."""
+        return entry.time + kept + self.limit(entry) + self._uptime.downtime_since(entry.time)
+
     def is_holding(self, entry: Dependent) -> bool:
         kept = self._tables.in_force.policies.keep_history or 0
-        return self._now() < entry.time + kept + self.limit(entry)
+        return bool(entry.time) and self._uptime.now() < self.deadline(entry, kept)
 
     def has_directory(self) -> bool:
         """Return whether neobackup backs this cluster up: it has made the last backup, however long
@@ -170,7 +174,7 @@ class Registry:
         if len(others) < MAX_STANDBYS:
             return True
         spare = [entry for entry in others
-                 if entry.is_one_off or new.time - entry.time >= self.limit(entry)]
+                 if entry.is_one_off or new.time >= self.deadline(entry, kept=0)]
         if spare:
             del self._entries[new.kind, min(spare, key=lambda entry: entry.time).key]
         return bool(spare)

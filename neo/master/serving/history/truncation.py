@@ -85,7 +85,7 @@ class Truncation:
 
     def new_timeline(self, event: Event) -> bytes:
         """Return the id of a timeline that begins now."""
-        return next_timeline(self._node, self._tables, self._notes, event, self._clock.time(),
+        return next_timeline(self._node, self._tables, self._notes, event, self._clock.stamp(),
                              self._transactions.last_given)
 
     def cut(self, table: PartitionTable, last: int, history: bytes) -> Cut:
