@@ -10,7 +10,7 @@ Column = tuple[str, Callable[[Data], str]]
 USER, DESCRIPTION = 24, 80      # characters that are shown
 CLASS: Column = '<class', lambda row: row['class'] or '(unknown)'
 OID: Column = '<oid', lambda row: short_oid(row['oid'])
-TIME: Column = '<time (UTC)', lambda row: row['time'].removesuffix(' UTC')
+TIME: Column = '<time', lambda row: row['time']
 
 
 def table(title: str, rows: Sequence[Data], columns: Sequence[Column]) -> list[str]:

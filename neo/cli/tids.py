@@ -1,7 +1,8 @@
 """Parses TID arguments: a tid, or a point in time in a common notation.
 
-A time is in UTC, like all output of neoctl, unless it has an offset or a zone.  Times are printed
-in whole seconds, so a time includes everything that was committed within its second.
+A command that changes data needs the zone of a time: Zope prints local times, and NEO prints UTC.
+For the other commands, a time without a zone is in UTC.  Times are printed in whole seconds, so a
+time includes everything that was committed within its second.
 
 `truncate` destroys data by these results, so text that has two plausible readings is refused.  All
 public functions raise ArgumentTypeError, with a message that says what to type instead.
@@ -26,7 +27,7 @@ DAY = timedelta(days=1)
 WESTMOST = timedelta(hours=-12)         # the offsets of real time zones
 EASTMOST = timedelta(hours=14)
 
-EXAMPLES = '"2026-12-31 14:30" (UTC) or "2026-12-31 14:30 +01:00"'
+EXAMPLES = '"2026-12-31 14:30 UTC" or "2026-12-31 14:30 +01:00"'
 USAGE = 'give 0x…, tid:N, a UNIX timestamp or a date such as ' + EXAMPLES
 
 # Zope's GMT+1 is east of Greenwich, like +01:00.  The zone Etc/GMT+1 is west of it.
@@ -58,6 +59,8 @@ PARTS = (
     COMPACT_DATE + r'_(?P<hour>\d\d)',
     # As NEO names the files that it sets aside.  The second is required: -0500 might be an offset.
     COMPACT_DATE + r'-(?P<hour>\d\d)(?P<minute>\d\d)(?P<second>\d\d)',
+    r'(?P<year>\d{4})-(?P<month>\d\d)-(?P<day>\d\d)'
+    r'-(?P<hour>\d\d)(?P<minute>\d\d)(?P<second>\d\d)(?P<zone>Z)',
     # As repozo names its files.  The minute is required: a lone -05 might be an offset.
     r'(?P<year>\d{4})-(?P<month>\d\d)-(?P<day>\d\d)'
     r'-(?P<hour>\d\d)-(?P<minute>\d\d)(?:-(?P<second>\d\d))?',
@@ -72,6 +75,7 @@ class Time(NamedTuple):
     has_clock: bool = True      # false for a date alone
     has_seconds: bool = False   # written as a time of day with seconds
     precision: timedelta = MICROSECOND      # the unit of the last digit that was written
+    has_zone: bool = True       # a UNIX timestamp needs none
 
 
 class Unclear(Exception):
@@ -88,14 +92,28 @@ def tid(text: str) -> int:
 
 
 def tid_to_keep(text: str) -> int:
-    """Parse like `tid`, but return the last tid of a second.  Refuse a time before all transactions
-    as a likely mistake, since it would remove everything."""
+    """Parse like `tid`, but return the last tid of a second.  Refuse a time without a zone, and
+    one before all transactions: that is a likely mistake, since it would remove everything."""
     last = span(text)[1]
-    if not is_id(text) and last < tid_at(FIRST_TIME):
+    if is_id(text):
+        return last
+    if last < tid_at(FIRST_TIME):
         raise ArgumentTypeError(
             '%s is %s, before any transaction: everything would be removed. To do that, give tid:0.'
-            ' To give a date, write 2026-12-31' % (text, utc(time_of(last))))
+            ' To give a date, write "2026-12-31 UTC"' % (text, utc(time_of(last))))
+    given = _time(_with_ascii_digits(text))
+    if not given.has_zone:
+        raise ArgumentTypeError(
+            '{0!r} has no time zone. Add the zone of the clock that showed this time, as in'
+            ' "{1} Europe/Paris", "{1} +01:00" or "{1} UTC". Zope and Plone show local times'
+            .format(text, _without_zone(given)))
     return last
+
+
+def _without_zone(given: Time) -> str:
+    """Return the time in a notation that means the same, and that any zone can follow."""
+    timespec = 'auto' if given.has_seconds else 'minutes'
+    return given.start.replace(tzinfo=None).isoformat(' ', timespec)
 
 
 def span(text: str, whole_day: bool = False) -> tuple[int, int]:
@@ -124,7 +142,7 @@ def is_future(tid: int, last_tid: int) -> bool:
 
 
 def future_text(tid: int) -> str:
-    return ('%s is in the future. Times are in UTC, unless an offset is given:'
+    return ('%s is in the future. For a local time, give its zone, as in'
             ' "2026-12-31 14:30 +01:00"' % utc(time_of(tid)))
 
 
@@ -219,7 +237,7 @@ def _check_timestamp(text: str, seconds: float) -> None:
         return
     if may_be_date(text, time.time()):
         raise Unclear('it may be a date or a UNIX timestamp. Write the date as in'
-                      ' "2026-12-31 14:30", or the timestamp as %s.0' % text)
+                      ' "2026-12-31 14:30 UTC", or the timestamp as %s.0' % text)
     if len(text) in (13, 16):
         raise Unclear('a UNIX timestamp is in seconds, such as %s.%s' % (text[:10], text[10:]))
     if len(text) == 18:
@@ -238,7 +256,7 @@ def _check_notation(text: str, seconds: float) -> None:
         is_doubtful = may_be_date('%d' % seconds, time.time())
     if is_doubtful:
         raise Unclear('it may be a date or a UNIX timestamp. Write the date as in'
-                      ' "2026-12-31 14:30", or the timestamp as %r' % seconds)
+                      ' "2026-12-31 14:30 UTC", or the timestamp as %r' % seconds)
 
 
 def may_be_date(digits: str, now: float) -> bool:
@@ -285,7 +303,7 @@ def _date(text: str) -> Time:
     if 'hour' in fields:
         _check_clock_change(start)
     return Time(start, has_clock='hour' in fields, has_seconds='second' in fields,
-                precision=_precision(fields))
+                precision=_precision(fields), has_zone='zone' in fields)
 
 
 def _unwrapped(text: str) -> str:

@@ -600,7 +600,7 @@ class Storage(ZodbBase):
         transactions = (past(other, transaction) for transaction in transactions_of(other))
         for tid in self.import_transactions(imports.batches(transactions)):
             if verbose:
-                print(TimeStamp(p64(tid)))
+                print(TimeStamp(p64(tid)), 'UTC')
         self._imports.report_migration(finished=True)
 
 

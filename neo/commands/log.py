@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
 PAGE = 20                       # transactions
 USER, DESCRIPTION = 40, 200     # characters in a line of the list
-TRANSACTION = '%-19s  %-18s  %7s  %8s  %-24s  %s'
+TRANSACTION = '%-23s  %-18s  %7s  %8s  %-24s  %s'
 RECORD = '%-12s  %8s  %s'
 PACKED = ('The history was packed up to %s: earlier transactions are incomplete, or are no longer'
           ' listed.')
@@ -150,10 +150,10 @@ def _transaction(transaction: 'Transaction') -> Data:
 
 def _transaction_lines(run: list['Transaction'], has_heading: bool) -> Iterator[str]:
     if has_heading:
-        yield TRANSACTION % ('time (UTC)', 'tid', 'objects', 'bytes', 'user', 'description')
+        yield TRANSACTION % ('time', 'tid', 'objects', 'bytes', 'user', 'description')
     for row in map(_transaction, run):
         yield TRANSACTION % (
-            row['time'].removesuffix(' UTC'), row['tid'],
+            row['time'], row['tid'],
             '?' if row['objects'] is None else row['objects'], size(row['bytes']),
             short(row['user'], USER), short(row['description'], DESCRIPTION))
 

@@ -36,8 +36,8 @@ class Truncate(ClusterCommand):
     dry_run_help = 'only show how many transactions would be removed, and which no backup has'
 
     words: list[str] = argument(
-        nargs='+', metavar='TID', help='0x…, tid:N, a UNIX timestamp or a date: "2026-12-31 14:30"'
-        ' (UTC), "2026-12-31 14:30 +01:00"; 0x0 removes everything')
+        nargs='+', metavar='TID', help='0x…, tid:N, a UNIX timestamp or a time with its zone:'
+        ' "2026-12-31 14:30 UTC", "2026-12-31 14:30 +01:00"; 0x0 removes everything')
 
     tid: int                            # the last one that stays
 

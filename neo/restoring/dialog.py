@@ -28,6 +28,7 @@ from ..copying.patience import IF_DAMAGED, SEE_LOGS, GaveUp, Patience
 from ..copying.plan import Plan as CopyOptions
 from ..history.errors import Interrupted, MigrationError, reason
 from ..protocol.packets import DescribeCluster
+from ..runtime.system.logs import configure_command
 from .advice import offer_text
 from .backups import Backups
 from .catalog import Point
@@ -49,7 +50,7 @@ class RestoreDialog:
     listing = '--dry-run'
 
     def __init__(self, options: Namespace) -> None:
-        logging.basicConfig(format='%(asctime)s %(levelname)s %(name)s: %(message)s')
+        configure_command(logging.StreamHandler())
         self._options = options
         self._location: str = options.url.rstrip('/')
         self._admin = connection_by_file(options.file)

@@ -33,7 +33,7 @@ EXAMPLE = """\
   neobackup /backup/test -f /etc/neo/neo.conf --keep 90d
   neobackup s3://backups/test --endpoint https://s3.example.com -f /etc/neo/neo.conf
   neobackup --list /backup/test
-  neobackup --restore /backup/test -m 127.0.0.1:10000 -c test --at '2026-12-19 22:00'
+  neobackup --restore /backup/test -m 127.0.0.1:10000 -c test --at '2026-12-19 22:00 UTC'
 
 A backup in a bucket uses the AWS profile `neobackup` if there is one, and otherwise the
 default AWS credentials. To resume an interrupted backup or restore, run the same command again."""
@@ -47,7 +47,7 @@ LIKE_URL = re.compile(r's3:|s3//|[a-z][a-z0-9]*://', re.IGNORECASE)
 JOB_WORDS = 'list', 'check', 'restore', 'expire', 'refresh', 'help', 'version'
 # `tids` cannot replace this.  As for repozo, the minute is optional here, which is too ambiguous
 # for `truncate`, and such a date means the latest state if the whole backup is older.
-REPOZO_DATE = re.compile(r'(\d{4}-\d\d-\d\d)-(\d\d)(?:-(\d\d))?(?:-(\d\d))?')
+REPOZO_DATE = re.compile(r'(\d{4}-\d\d-\d\d)-(\d\d)(?:-(\d\d))?(?:-(\d\d))?( +\S+|Z)?')
 # The options of each job, in addition to the common ones.
 TAKES = {
     'a backup': (*CLUSTER, 'follow', 'interval', 'keep', 'trust_clock', 'dry_run', 'full',
@@ -89,11 +89,11 @@ DESTROYS = {'a backup': EXPIRED, '--expire': EXPIRED, EXPIRE_WITH_CLUSTER: EXPIR
 def points(text: str) -> Span:
     """Parse a point in time.  Whole seconds stand for any point within that second."""
     if found := REPOZO_DATE.fullmatch(text):
-        day, hour, minute, second = found.groups()
+        day, hour, minute, second, zone = found.groups()
         time = '%s %s:%s' % (day, hour, minute or '00')
         if second:
             time += ':' + second
-        return OrLatest(*points(time))
+        return OrLatest(*points(time + (zone or '')))
     span = tids.tid(text), tids.tid_to_keep(text)
     return span if tids.is_id(text) else Time(*span)
 
@@ -189,9 +189,9 @@ def parser() -> Parser:
         ' objects that it refers to, in a new transaction; requires --at')
     declare(result, '; '.join(sorted({*DESTROYS.values()} - {HARMLESS})),
             'change nothing: show what --keep would remove, or what --object or --refresh would do')
-    add('--at', metavar='WHEN', type=points, help='point in time to restore: a tid, or a time, in'
-        ' UTC unless it has an offset; also `yyyy-mm-dd-hh[-mm[-ss]]`, as for repozo (default: the'
-        ' latest)')
+    add('--at', metavar='WHEN', type=points, help='point in time to restore: a tid, or a time with'
+        ' its zone, such as "2026-12-31 14:30 +01:00"; also `yyyy-mm-dd-hh[-mm[-ss]] UTC`, as for'
+        ' repozo (default: the latest)')
     add('--branch', metavar='N', type=int, help='restore, compare or decide for this branch, as'
         ' shown by --list (default: the one that the site was on at that time)')
     add('--compress', metavar='HOW', help='compress restored data in the cluster: yes, no,'

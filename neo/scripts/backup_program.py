@@ -32,6 +32,7 @@ from ..protocol.types import Bucket
 from ..restoring.list_job import ListRequest
 from ..restoring.site_requests import for_site, is_current
 from ..runtime.system import journal
+from ..runtime.system.logs import configure_command
 from ..runtime.system.output import declare_result
 from ..server.manual_jobs import ServerBackup, check_may_change, run_in_pause, server_backup
 from .arguments import keep_private
@@ -92,9 +93,7 @@ class BackupProgram:
         precreate_as_owner(options.logfile)
         handler = (logging.FileHandler(options.logfile, errors='backslashreplace')
                    if options.logfile else journal.Handler(sys.stderr))
-        logging.basicConfig(
-            handlers=[handler], level=logging.INFO if options.verbose else logging.WARNING,
-            format='%(asctime)s %(levelname)s %(name)s: %(message)s')
+        configure_command(handler, logging.INFO if options.verbose else logging.WARNING)
 
     # -- requests ---------------------------------------------------------------------------------
     def run_job(self, job: str, location: str) -> int:

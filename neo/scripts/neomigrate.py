@@ -41,6 +41,7 @@ from ..copying.zodb.uris import OpenStorage, backend_settings
 from ..copying.zodb.zope_file import ZopeFile
 from ..disk import precreate_as_owner
 from ..history.errors import MigrationError, reason
+from ..runtime.system.logs import configure_command
 from ..runtime.system.output import declare_result, program
 from .arguments import hide, keep_private
 from .migration_report import print_report
@@ -304,9 +305,9 @@ def main(given=None):
         for password in re.findall('//[^/@:]*:([^/@]+)@', side):
             hide(password)
     precreate_as_owner(options.logfile)
-    logging.basicConfig(
-        filename=options.logfile, level=logging.INFO if options.verbose else logging.WARNING,
-        format='%(asctime)s %(levelname)s %(name)s: %(message)s')
+    handler = (logging.FileHandler(options.logfile, errors='backslashreplace')
+               if options.logfile else logging.StreamHandler())
+    configure_command(handler, logging.INFO if options.verbose else logging.WARNING)
     progress, stop = Progress(sys.stderr), Stop()
     try:
         migrate(options, progress, stop)

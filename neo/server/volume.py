@@ -317,7 +317,7 @@ class Volume:
         self._unmark(WAS_SET_ASIDE)
 
     def _unused_name(self) -> str:
-        name = ASIDE % time.strftime('%Y-%m-%d-%H%M%S', time.gmtime())
+        name = ASIDE % time.strftime('%Y-%m-%d-%H%M%SZ', time.gmtime())
         while exists(self.path / name):
             name += '+'
         return name

@@ -14,7 +14,21 @@ from . import journal
 from .log_writer import LogWriter
 
 
-class Formatter(logging.Formatter):
+class ZonedFormatter(logging.Formatter):
+    """Writes the local time with its offset from UTC, so that it can be pasted into a command."""
+
+    def formatTime(self, record: logging.LogRecord, datefmt: str | None = None) -> str:
+        at = datetime.fromtimestamp(record.created, timezone.utc)
+        return at.astimezone().isoformat(' ', 'milliseconds')
+
+
+def configure_command(handler: logging.Handler, level: int = logging.WARNING) -> None:
+    """Send the log of a command to this handler, unless logging is already configured."""
+    handler.setFormatter(ZonedFormatter('%(asctime)s %(levelname)s %(name)s: %(message)s'))
+    logging.basicConfig(handlers=[handler], level=level)
+
+
+class Formatter(ZonedFormatter):
     """Whatever others have said, it begins no line."""
 
     def format(self, record):
@@ -36,9 +50,8 @@ class _Formatter(Formatter):
         self._log = log
 
     def formatMessage(self, record):
-        return '%s.%03d %s %s %s' % (
-            time.strftime('%Y-%m-%d %H:%M:%S', time.localtime(record.created)), record.msecs,
-            printable(self._log.name), record.levelname, printable(record.message))
+        return '%s %s %s %s' % (self.formatTime(record), printable(self._log.name),
+                                record.levelname, printable(record.message))
 
 
 class _Json(_Formatter):
@@ -64,7 +77,7 @@ class _Handler(journal.Handler):
     def describe(self, level: int, message: str, created: float) -> str:
         return self.format(logging.makeLogRecord({
             'levelno': level, 'levelname': logging.getLevelName(level), 'msg': message,
-            'created': created, 'msecs': created % 1 * 1000}))
+            'created': created}))
 
     def emit(self, record: logging.LogRecord) -> None:
         if self._process != os.getpid():

@@ -17,7 +17,7 @@ FIRST_RETRY, LAST_RETRY = 5, 300        # seconds after a failure, doubling
 
 def wait_for(at: str) -> None:
     due = next_run(datetime.now(), at)
-    print('next run at %s' % due, flush=True)
+    print('next run at %s' % due.astimezone(), flush=True)
     # The clock may be set in the meantime, in either direction.
     while timedelta() < (left := due - datetime.now()) < timedelta(days=8 if ' ' in at else 2):
         time.sleep(min(left.total_seconds(), LAST_RETRY))

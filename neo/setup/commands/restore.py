@@ -38,8 +38,9 @@ class Restore(SetupCommand):
     in_place: bool = flag(
         '--in-place', help='back up once more, verify the point in time and the disk space, ask,'
         " and replace the cluster's data. The backup may be in a directory or a bucket")
-    at: str | None = argument('--at', metavar='TID|TIME',
-                              help='restore this point in time (default: the latest)')
+    at: str | None = argument(
+        '--at', metavar='TID|TIME', help='restore this point in time; a time needs its zone, as in'
+        ' "2026-12-31 14:30 +01:00" (default: the latest)')
     branch: str | None = argument('--branch', metavar='N',
                                   help='restore this branch (default: the one of that time)')
     source: str | None = argument(

@@ -276,11 +276,11 @@ def test_the_examples_in_the_help(site: Site, other: Cluster, source: Path) -> N
         migrate(other, *adapted(words))
     assert data_in_file(copy) == site.contents()
 
-    ours['2026-12-19 22:00'] = hex(other.describe().last_tid)
+    ours['2026-12-19 22:00 UTC'] = hex(other.describe().last_tid)
     text = succeeds('--help')
     succeeds(*adapted(['/backup/test', '-f', '/etc/neo/neo.conf']))
     assert 'from 0x' in succeeds(*adapted(advised(text, 'neobackup --list /backup/test')))
     ctl(other, 'truncate', '0x0')
     succeeds(*adapted(advised(text, 'neobackup --restore /backup/test -m 127.0.0.1:10000 -c test'
-                              " --at '2026-12-19 22:00'")))
+                              " --at '2026-12-19 22:00 UTC'")))
     assert data_in(other) == site.contents()

@@ -115,8 +115,8 @@ def test_a_refusal_names_the_nearest_moments() -> None:
     ('2020-02-03-04', '04:00'), ('2020-02-03-04-05', '04:05'), ('2020-02-03-04-05-06', '04:05:06'),
     ('2020-02-04-00', '23:00')])
 def test_dates_of_repozo(date: str, expected: str) -> None:
-    found = branches(summary(0, points('2020-02-03 23:00')[1]))
-    assert choose(found, points(date))[1] == points('2020-02-03 ' + expected)[1]
+    found = branches(summary(0, points('2020-02-03 23:00 UTC')[1]))
+    assert choose(found, points(date + ' UTC'))[1] == points('2020-02-03 %s UTC' % expected)[1]
 
 
 def test_a_date_that_begins_with_the_last_transaction_is_not_after_the_backup() -> None:

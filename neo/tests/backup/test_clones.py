@@ -265,7 +265,7 @@ def test_both_are_saved_night_after_night(single: Site, clone: Site) -> None:
     clone.back_up_with(lambda: False, full=True, inform=clone.said.append)
     assert 'making a new full backup' not in clone.said
     assert branches(single) == [1, 2]
-    assert is_undecided(single) and is_undecided(single, '--at', '2100-01-01-00')
+    assert is_undecided(single) and is_undecided(single, '--at', '2100-01-01-00Z')
     assert single.restored('--branch', 1) == single.contents()
     assert single.restored('--branch', 2) == clone.contents()
     assert 'branch 2: full backup, DIVERGED' in succeeds('--list', single.folder)

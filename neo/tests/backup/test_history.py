@@ -59,7 +59,7 @@ def test_later_runs_add_files_and_change_none(site: Site) -> None:
     assert site.restored('--at', moment(last - 200)) == then
     assert site.cluster.describe().backup.last.tid == last
     assert 'does not have the state' in site.refused('--at', hex(first - 1))
-    assert 'does not have the state' in site.refused('--at', '2100-01-01')
+    assert 'does not have the state' in site.refused('--at', '2100-01-01 UTC')
 
 
 def test_no_clock_says_what_followed_the_last_transaction(site: Site) -> None:

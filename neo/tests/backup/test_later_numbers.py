@@ -67,7 +67,7 @@ def test_a_point_in_time(site: Installation) -> None:
     site.commit(b'tuesday')
     succeeds(second, '-f', site.conf)
     assert LATER in succeeds(*export(first, site.directory, '--at', hex(monday)))
-    for latest in [], ['--at', '2100-01-01-00']:
+    for latest in [], ['--at', '2100-01-01-00Z']:
         refusal = fails(*export(first, site.directory, *latest))
         succeeds(*advised(refusal, '`neobackup %s`'))
 

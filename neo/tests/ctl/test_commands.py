@@ -50,7 +50,7 @@ def parsed(*arguments):
     ('check 1:S1 2: :S3 tid:5 tid:0xff', Check(((1, 'S1'), (2, None), (None, 'S3')), 5, 255)),
     ('truncate tid:0', Truncate(0)), ('truncate 0x10', Truncate(16)),
     ('truncate 1e9', Truncate(tid_at(1e9))),
-    ('truncate 2026-12-20', Truncate(tid_at(1797724800))),
+    ('truncate 2026-12-20 UTC', Truncate(tid_at(1797724800))),
     ('truncate -n 2026-12-20 14:30 +01:00', Truncate(tid_at(1797773400))),
     ('check : 2026-12-20T14:30', Check(((None, None),), tid_at(1797777000), MAX_TID)),
     ('check', Check(((None, None),), 0, MAX_TID)),

@@ -1,8 +1,11 @@
 """Tids and dates, as people write them."""
+import logging
 import os
+import re
 import subprocess
 import sys
 from argparse import ArgumentTypeError
+from collections.abc import Callable
 
 import pytest
 from ZODB.utils import p64, readable_tid_repr
@@ -10,6 +13,8 @@ from ZODB.utils import p64, readable_tid_repr
 from neo.cli import zodb_ids
 from neo.cli.tids import is_id, may_be_date, span, tid, tid_to_keep
 from neo.cluster.ids import moment, tid_at, tid_text
+from neo.runtime.system.logs import ZonedFormatter
+from neo.scripts.backup_options import points
 
 WHEN = 1797773400               # 2026-12-20 13:30:00 UTC
 
@@ -91,8 +96,29 @@ def test_what_neoctl_prints_stays() -> None:
     committed = tid_at(WHEN + 5.123456) + 17
     assert tid_to_keep(moment(committed)) >= committed
     assert tid_to_keep('2026-12-20 13:30:05 UTC') >= committed
-    assert tid_text(tid_to_keep('2026-12-20 13:30:05')).endswith('(2026-12-20 13:30:05 UTC)')
-    assert tid_to_keep('2026-12-20 13:30') == tid_at(WHEN)
+    assert tid_text(tid_to_keep('2026-12-20 13:30:05Z')).endswith('(2026-12-20 13:30:05 UTC)')
+    assert tid_to_keep('2026-12-20 13:30Z') == tid_at(WHEN)
+
+
+@pytest.mark.parametrize('parse', [tid_to_keep, points])
+@pytest.mark.parametrize('text', [
+    '2026-12-20', '20261220', '2026-12-20 14:30', '2026-12-20T14:30:00', '202612201430',
+    '2026/12/20 14:30:5.123000', 'Dec 20, 2026 02:30 PM', '2026-12-20-14-30-05', '20261220-143005'])
+def test_a_time_that_changes_data_needs_its_zone(parse: Callable[[str], object], text: str) -> None:
+    with pytest.raises(ArgumentTypeError, match='has no time zone') as refusal:
+        parse(text)
+    paris, offset, universal = re.findall('"(.*?)"', str(refusal.value))
+    assert parse(paris) == parse(offset) != parse(universal)
+    assert span(universal) == span(text)
+
+
+def test_the_time_in_the_name_of_a_directory_has_its_zone() -> None:
+    assert tid_to_keep('2026-12-20-133000Z') == tid_to_keep('2026-12-20 13:30:00 UTC')
+
+
+def test_the_time_in_a_log_has_its_zone() -> None:
+    logged = ZonedFormatter('%(asctime)s').format(logging.makeLogRecord({'created': WHEN + .25}))
+    assert tid_to_keep(logged) == tid_to_keep('2026-12-20 13:30:00.250 UTC')
 
 
 @pytest.mark.parametrize('text', ['0', '1989-12-31'])
@@ -137,5 +163,5 @@ def test_a_timestamp_is_never_mistaken_for_a_date_once_it_has_come() -> None:
 
 @pytest.mark.parametrize('text', ['2026-12-20', '20261220', '20 Dec 2026'])
 def test_a_date_alone_is_the_start_of_its_day(text: str) -> None:
-    assert tid(text) == tid_to_keep(text) == tid('2026-12-20 00:00')
+    assert tid(text) == tid_to_keep(text + ' UTC') == tid('2026-12-20 00:00')
     assert span(text, whole_day=True) == (tid(text), tid('2026-12-21') - 1)

@@ -8,7 +8,7 @@ from ..daemons import Cluster
 # A progress line, such as "copying  100.0%  7 of 7 transactions  900/s  in 0 s".
 PROGRESS = re.compile(r'[a-z ]+  .*\d+ transactions(  |$)')
 # Whether a client logs a lost connection, for example, depends on timing.
-LOGGED = re.compile(r'TIME,\d+ WARNING neo\.client: ')
+LOGGED = re.compile(r'TIME[+-]\d\d:\d\d WARNING neo\.client: ')
 VARIABLE_PARTS = [
     (r'0x0[1-9a-f][0-9a-f]{14}', 'TID'),
     (r'\d{4}-\d\d-\d\d \d\d:\d\d:\d\d(\.\d+)?', 'TIME'),

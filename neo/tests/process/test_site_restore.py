@@ -317,7 +317,7 @@ def test_a_time_after_the_last_backup_needs_consent(machines: Machines) -> None:
     last = machines.application().commit({0: b'last'})
     machines.job()
     machines.replace()
-    later = '--at', '2100-01-01'
+    later = '--at', '2100-01-01 UTC'
     assert 'use --at %#018x' % last in machines.job('--restore', *later, status=NEEDS_OPERATOR)
     assert not machines.cluster.describe().last_tid
     machines.restore(*later, '-y')

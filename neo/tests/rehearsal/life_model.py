@@ -15,7 +15,7 @@ class Moment:
 
     @property
     def text(self) -> str:
-        return self.time.strftime('%Y-%m-%d %H:%M:%S.%f')
+        return self.time.strftime('%Y-%m-%d %H:%M:%S.%f UTC')
 
     def __str__(self) -> str:
         return '%s (state %d, after: %s)' % (self.text, self.state, self.event)

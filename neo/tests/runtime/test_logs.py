@@ -28,7 +28,7 @@ def test_daemons(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     finally:
         log.close()
     first, second, *trace = (tmp_path / 'log').read_text().splitlines()
-    assert re.fullmatch(r'[-\d]+ [:\d]+\.\d{3} S1 INFO ' + re.escape(SHOWN), first)
+    assert re.fullmatch(r'[-\d]+ [:\d]+\.\d{3}[+-][:\d]+ S1 INFO ' + re.escape(SHOWN), first)
     assert second.endswith(' S1 CRITICAL ' + SHOWN)
     assert len(trace) > 3 and all([line.startswith('    ') for line in trace])
     assert capsys.readouterr().err == 'S1: %s\n' % SHOWN

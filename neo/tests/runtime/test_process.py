@@ -44,7 +44,7 @@ def test_stopped_by_a_signal(number):
         assert child.returncode == 0
         assert out == 'committed 1\n'
         first, last = err.splitlines()
-        assert re.fullmatch(r'\d{4}-\d\d-\d\d \d\d:\d\d:\d\d\.\d{3} toy INFO saying goodbye', first)
+        assert re.fullmatch(r'[-\d]+ [:\d]+\.\d{3}[+-]\d\d:\d\d toy INFO saying goodbye', first)
         assert last.endswith('toy INFO stopped')
 
 

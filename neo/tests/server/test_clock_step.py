@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from ...backup.store.directory import Directory
+from ...cluster.ids import utc
 from ..advice import advised
 from ..daemons import wait_for
 from ..forkserver import ROOT
@@ -15,9 +16,13 @@ from .servers import Server
 from .test_restores import at
 
 STEP = 600
+YEAR = 365 * 86400
 CLOCK = '''import os, time
 real = time.time
 time.time = lambda: real() + %d * os.path.exists(%r)
+'''
+FOLLOW_SOON = '''from neo.cluster.nodes import system_clock
+system_clock.LASTING = 2
 '''
 
 
@@ -76,3 +81,43 @@ def test_the_backup_records_a_step_at_once(
         server.wait_backup()
     stepped.touch()
     wait_for(has_gap, 'the record of the gap')
+
+
+@pytest.mark.release
+def test_two_starts_with_a_wrong_year_age_no_history(
+        new_server: Callable[..., Server], backup: Path, tmp_path: Path) -> None:
+    stepped = tmp_path / 'stepped'
+    (tmp_path / 'sitecustomize.py').write_text(CLOCK % (YEAR, str(stepped)))
+    server = new_server('volume', BACKUP=backup)
+    server.wrapper = ['env', 'PYTHONPATH=%s:%s' % (tmp_path, ROOT)]
+    server.start().edit('morning')
+    for name in 'noon', 'evening':
+        server.stop()
+        stepped.touch()
+        server.start().edit(name)
+        assert 'no transaction is old enough' in server.ctl('set', 'keep-history', '1d', '-n')
+
+
+@pytest.mark.release
+def test_a_commit_has_the_right_time_once_the_clock_is_corrected(
+        new_server: Callable[..., Server], backup: Path, tmp_path: Path) -> None:
+    stepped = tmp_path / 'stepped'
+    (tmp_path / 'sitecustomize.py').write_text(CLOCK % (12 * 3600, str(stepped)) + FOLLOW_SOON)
+    server = new_server('volume', BACKUP=backup)
+    server.wrapper = ['env', 'PYTHONPATH=%s:%s' % (tmp_path, ROOT)]
+    server.start().edit('morning')
+    stepped.touch()
+    wait_for(lambda: "tids follow the system's clock, by" in server.log(), 'the step')
+    stepped.unlink()
+    wait_for(lambda: 'none has used that step' in server.log(), 'the correction')
+    server.edit('noon')
+    newest = max(re.findall(r'^(\S+ \S+ UTC)  0x', server.ctl('log'), re.M))
+    assert newest <= utc(time.time())
+
+    # What `neoctl log` prints can be pasted, but not without its zone.
+    server.edit('spoiled')
+    bare = newest.removesuffix(' UTC')
+    assert 'has no time zone' in server.ctl('truncate', '-y', bare, status=2)
+    assert 'has no time zone' in server.ctl('restore', '--in-place', '-y', '--at', bare, status=1)
+    assert 'would be removed' in server.ctl('truncate', '-n', newest)
+    assert server.names() == 'morning noon spoiled'

@@ -90,7 +90,7 @@ class NEOSite:
         peer = self._peer
         peer.ask('day_with_blobs', 1)
         morning = peer.ask('state_with_blobs')
-        at = time.strftime('%Y-%m-%d %H:%M:%S', time.gmtime())
+        at = time.strftime('%Y-%m-%d %H:%M:%S UTC', time.gmtime())
         time.sleep(1)           # a time includes its whole second
         # So that the morning's last transaction is in a large file, which a lookup reads.
         _back_up(peer, '--full')
