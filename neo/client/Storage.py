@@ -7,7 +7,7 @@ import socket
 import weakref
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from configparser import ConfigParser
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from functools import partial
 from itertools import count
 from typing import Any, BinaryIO
@@ -52,6 +52,7 @@ from .importing.other_storages import past, transactions_of
 from .internals import Internals
 from .load.reads import Reads
 from .packing.collector import Garbage
+from .packing.mounts import Mounts
 from .packing.pack import Packer
 from .session.threads import ThreadAccess, ThreadLedger
 from .session.log import Log
@@ -105,7 +106,8 @@ class Storage(ZodbBase):
 
     If `pack_gc` is false, packs keep unreferenced objects, to which other databases may refer.  The
     cluster stores this setting, and applies it to every client's packs until an operator changes
-    it.
+    it.  If `pack_gc` is None, opening a lasting database in the same multi-database has that effect
+    too, unless an operator has set `pack-gc true`.
 
     Blob files are cached in `blob_dir` (by default a temporary directory), which processes may
     share, up to about `blob_cache_size` bytes (None: no limit).  With `shared_blob_dir`, no file is
@@ -193,6 +195,7 @@ class Storage(ZodbBase):
         self._history = History(self._access, self._ledger, self._reads)
         self._current = CurrentRecords(self._history, self._reads)
         self._packing = Packer(self._access, self._history, self._log, folder.scratch)
+        self._mounts = Mounts(self._access, is_enabled=pack_gc is None)
         self._commits = Commits(self, self._access, self._ledger, compressor, retry_after_vote)
         if not read_only:
             retries = Retries(self._access, self._commits.find, retry_reservation)
@@ -243,6 +246,8 @@ class Storage(ZodbBase):
             if self._cache_file is not None:
                 stack.callback(self._cache_file.close)
             self._ledger.close()
+            with suppress(NEOStorageError):     # a database may have joined in the last transaction
+                self._mounts.check()
 
     def getName(self) -> str:
         """Return the cluster name, followed by the cluster id once that is known; or the names of
@@ -331,6 +336,7 @@ class Storage(ZodbBase):
         super().registerDB(wrapper)
         self._access.delivery.db = wrapper
         self._access.connections.adapter = None
+        self._mounts.forget_db()
 
     def _is_blob(self, data: bytes) -> bool:
         """… which a wrapper may have changed on their way."""
@@ -358,6 +364,7 @@ class Storage(ZodbBase):
         if access.connections.adapter is None:      # a connection is about to take its snapshot
             access.connections.watch(access.delivery.db)
         access.ready()
+        self._mounts.check()
         if self._ledger.committed or self._ledger.lost:
             self._ledger.deliver()
         access.delivery.settled()
@@ -370,14 +377,17 @@ class Storage(ZodbBase):
         removes a referenced object, and a later pack removes the rest.
 
         With `gc`, return a Garbage: the number of objects, their bytes, and some of their oids.
-        With `dry_run`, only compute that result.  A pack overrides `keep-history`, and warns."""
+        With `dry_run`, only compute that result.
+
+        Raise RequestRefused if the pack would remove history that `keep-history` keeps."""
         release_before_waiting()
         self._ledger.settle()
         if not dry_run:
             self._check_writable()
+            self._mounts.check()
             self._ledger.admit()        # a lost transaction may refer to what seems to be garbage
-        warns = self.client_kind == ClientKind.APPLICATION and not dry_run
-        garbage = self._packing.run(pack_time, referencesf, gc is None or gc, dry_run, warns)
+        guarded = self.client_kind == ClientKind.APPLICATION and not dry_run
+        garbage = self._packing.run(pack_time, referencesf, gc is None or gc, dry_run, guarded)
         if not dry_run:
             self._blobs.folder.forget_known()
         return garbage
@@ -457,6 +467,7 @@ class Storage(ZodbBase):
         """Begin a two-phase commit; with `tid`, which must be above the last one, impose its
         tid."""
         self._check_writable()
+        self._mounts.check()            # this commit may unlink what the other database refers to
         self._commits.begin(transaction, tid, status)
 
     def tpc_transaction(self) -> Any:

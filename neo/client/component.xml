@@ -81,7 +81,8 @@
       <description>
         If false, packs remove only old revisions, and keep unreferenced objects, to which other
         databases may refer.  The cluster applies this to every client's packs until `neoctl set
-        pack-gc true`.  Default: the cluster's setting.
+        pack-gc true`.  Opening a lasting database beside this one has the same effect, unless this
+        key or the operator has set `pack-gc true`.  Default: the cluster's setting.
       </description>
     </key>
     <key name="read-ahead" datatype=".config.boolean">

@@ -1,4 +1,5 @@
 """Durations as operators write them, such as `15min` or `7d` (docs/operations.md, "Durations")."""
+import math
 import re
 
 from .formatting import count
@@ -45,3 +46,8 @@ def period_text(seconds: int) -> str:
     """Format seconds exactly, as `seconds_in` reads them."""
     unit = next(unit for unit in 'dhms' if not seconds % UNITS[unit])
     return '%d%s' % (seconds // UNITS[unit], unit) if seconds else '0'
+
+
+def days_text(seconds: float) -> str:
+    """Return the number of days, rounded up to four decimals."""
+    return '%.10g' % (math.ceil(seconds * 10_000 / UNITS['d']) / 10_000)

@@ -44,11 +44,10 @@ class Pack(ClusterCommand):
     help = ('remove old revisions and unreferenced objects while applications keep running. If an'
             ' application compresses or encrypts its objects itself, pack from that application, or'
             ' use --no-gc')
-    details = """With mounted databases, first set `pack-gc` to `false`. The command waits for all
-        running storages. If `--days` reaches further back than the history that `keep-history` has
-        left, the pack keeps all unreferenced objects, because it cannot tell when they were
-        unlinked. To remove them, give no more days than `keep-history`. Refused while a pack to a
-        different time runs."""
+    details = """The command waits for all running storages. If `--days` reaches further back than
+        the history that `keep-history` has left, the pack keeps all unreferenced objects, because
+        it cannot tell when they were unlinked. To remove them, give no more days than
+        `keep-history`. Refused while a pack to a different time runs."""
     destroys = 'history that a `keep-history` other than `all` keeps, or that a backup lacks'
     dry_run_help = 'only show how far back undo would reach, and how many objects are unreferenced'
 
@@ -173,10 +172,11 @@ def _storage_cells(storage: Data) -> list[str]:
 
 class SetPackGc(ClusterCommand):
     name = 'set pack-gc'
-    help = ('whether packs remove unreferenced objects. Set `false` if other databases refer to'
-            ' objects of this one')
+    help = ('whether packs remove unreferenced objects. It becomes `false` by itself once an'
+            ' application opens another lasting database beside this one')
     details = """It applies to the packs of all clients. After `false`, a running pack restores the
-        objects that it has removed."""
+        objects that it has removed. After `true`, packs remove unreferenced objects despite mounted
+        databases."""
     destroys = 'unreferenced objects, if it is turned on'
 
     collects: bool = argument(type=boolean, metavar='true|false')

@@ -15,6 +15,8 @@ from .pack import pack_text
 
 POLICY_LABELS = {REBUILD_AFTER: 'rebuild', CHECK_EVERY: 'check', KEEP_HISTORY: 'history',
                  COLLECT_EVERY: 'garbage', BLOB_GRACE: 'bucket'}
+MOUNTED = ('false: an application has opened this database beside `%s`, which may refer to its'
+           ' objects. If it never does, run `neoctl set pack-gc true`')
 Rows = Iterator[tuple[str, object]]     # the label and the value of each line
 
 
@@ -176,7 +178,9 @@ def _settings(found: Data) -> Rows:
             printable(staging['source']), state, staging['refreshed'])
     if found['placeholders']:
         yield 'copy', PLACEHOLDERS
-    if found['pack_gc'] is False:
+    if found['mounted_database']:
+        yield 'pack-gc', MOUNTED % printable(found['mounted_database'])
+    elif found['pack_gc'] is False:
         yield 'pack-gc', 'false'
     if found['blob_store']:
         yield 'blobs', found['blob_store']['text']

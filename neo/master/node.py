@@ -67,12 +67,12 @@ from .serving.commit import handlers as commit_handlers
 from .serving.copies import handlers as copies_handlers
 from .serving.history import handlers as history_handlers
 from .serving.history import backup_requests, retirement
-from .serving.history import in_place, staging, truncation
+from .serving.history import in_place, kept_history, staging, truncation
 from .serving.parts import MasterWithServing, Serving
 from .serving.reachability import handlers as reachability_handlers
 from .serving.reachability.delay_probes import DelayProbes
 from .serving.settings import handlers as settings_handlers
-from .serving.settings import facts, finalize, placeholders, resume
+from .serving.settings import facts, finalize, pack_gc, placeholders, resume
 from .serving.sites import handlers as sites_handlers
 from .serving.sites import seeding
 from .silent_storages import Suspicion
@@ -615,4 +615,4 @@ class Master(MasterWithServing):
         blob_store, deletion_requests, commit_handlers, copies_handlers, history_handlers,
         backup_requests, retirement, resume, refused_nodes, locked_storages, admission,
         reachability_handlers, reports, settings_handlers, facts, finalize, placeholders,
-        sites_handlers, seeding, staging, in_place, previous_release)
+        sites_handlers, seeding, staging, in_place, previous_release, kept_history, pack_gc)

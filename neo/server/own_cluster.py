@@ -81,15 +81,19 @@ class OwnCluster:
         description = self.description()
         table = PartitionTable.unpack(description.table)
         before = policy.of(table.policies)
-        if before == seconds or table.follows:
+        if table.follows:
             return None
         admin = connection_by_file(self.conf)
-        if not (is_restored or table.policies.suspended or table.restoring):
+        if before == seconds:
+            if seconds is None:         # unlike the default, a chosen `all` refuses packs
+                admin.ask(SetPolicy(KEEP_HISTORY, None))
+            return None
+        if seconds is None or not (is_restored or table.policies.suspended or table.restoring):
             return str(admin.ask(SetPolicy(KEEP_HISTORY, seconds)).message)
         with admin.client(description, read_only=False) as storage:
             storage.internals.ask(AdoptPolicies(policy.changed(table.policies, seconds)))
         text = '%s is %s; it was %s' % (policy.name, policy.words(seconds), policy.words(before))
-        return text if seconds is None else text + '. It is suspended until `neoctl resume`'
+        return text + '. It is suspended until `neoctl resume`'
 
 
 def last_backed_up(description: DescribeCluster.Answer) -> int:

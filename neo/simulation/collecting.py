@@ -152,7 +152,7 @@ class Collecting:
             counts['collections cut off'] += 1
         except NEOStorageError as error:
             counts['collections failed'] += 1
-            if 'is running' not in str(error) and FENCED not in str(error):
+            if not any(text in str(error) for text in ('is running', 'keep-history is', FENCED)):
                 self.calm.failed(None, began, error)
         if one in self._running:
             self._running.remove(one)

@@ -8,7 +8,7 @@ from ..protocol.types import NO_PACK
 
 PAUSE = 3.0                     # seconds between two orders, on average
 # In refusals that may occur while nothing is wrong.  These packs take no turn, unlike a collector.
-EXCUSED = 'is running', 'was reverted', 'another one took over'
+EXCUSED = 'is running', 'was reverted', 'another one took over', 'keep-history is'
 
 
 class Packer:

@@ -17,9 +17,9 @@ from . import needs
 PACKAGES = {
     'AccessControl', 'MySQLdb', 'OFS', 'PIL', 'Products', 'Testing', 'Zope2', 'boto3', 'botocore',
     'check_jsonschema', 'eventlet', 'gevent', 'jsonschema', 'kubernetes_validate', 'manuel',
-    'plone.folder', 'psycopg2', 'pymysql', 'relstorage', 'sphinx', 'supervisor', 'uv', 'webob',
-    'yaml', 'zc.zlibstorage', 'zodb_pgjsonb', 'zodb_s3blobs', 'zodbupdate', 'zodbverify',
-    'zope.sendmail'}
+    'plone.folder', 'psycopg2', 'pymysql', 'relstorage', 'sphinx', 'supervisor', 'tempstorage',
+    'uv', 'webob', 'yaml', 'zc.zlibstorage', 'zodb_pgjsonb', 'zodb_s3blobs', 'zodbupdate',
+    'zodbverify', 'zope.sendmail'}
 # Layers whose clusters do not all come from a helper that declares the need.
 WHOLE_CLUSTERS = 'advice', 'process', 'simulation'
 LEFT_OUT = 'left to a longer run: '

@@ -21,6 +21,7 @@ class Legacy(NamedTuple):
     settled: dict                   # ttid -> operation that has ended, perhaps unnoticed
     masters: tuple                  # all that it knew of
     keeps_garbage: bool             # … and was to tell the cluster so
+    mounted: str                    # the database that it was to name as the reason
     era: int                        # see Outcomes
 
 
@@ -41,4 +42,4 @@ def legacy_of(client, unsettled=True):
         {ttid: operation for ttid, operation in inherited.items() if operation.done},
         client.seek.masters, client.keeping is not None and not (
             client.keeping.done and client.keeping.error is None and client.sites is None),
-        client.outcomes.era)
+        client.keeping.mounted if client.keeping else '', client.outcomes.era)

@@ -160,7 +160,7 @@ class ClientNode(Node):
         else:
             self.holds.inherit(former.holds)
         if legacy.keeps_garbage:
-            self.keeping = primary_requests.KeepGarbage(False)
+            self.keeping = primary_requests.KeepGarbage(False, mounted=legacy.mounted)
 
     def free(self):
         """Free most of the memory of an ended client; the rest waits for the cycle collector."""

@@ -7,8 +7,8 @@ from ...cluster.formatting import progress_text
 from ...cluster.nodes.node import Peer, handles
 from ...cluster.table.facts import Facts
 from ...protocol.errors import ProtocolError
-from ...protocol.packets import (AdoptFacts, Error, MayBeAhead, NextOid, OrderPack, PackAdvanced,
-                                 Ping, SetPackGc, Sync)
+from ...protocol.packets import (AdoptFacts, Error, MayBeAhead, MayPack, NextOid, OrderPack,
+                                 PackAdvanced, Ping, SetPackGc, Sync)
 from ...protocol.types import ClusterState, ErrorCode, NodeKind
 from ..exception import RequestRefused, exception_for
 from .invalidations import Invalidations
@@ -101,24 +101,46 @@ class PackRequest(PrimaryRequest):
         self.succeed(client, answer.removed)
 
 
+class PackPermission(PrimaryRequest):
+    """Fails if keep-history forbids a pack up to `tid`.  Result: whether the primary has checked
+    that, which one of NEO 2.9 does not."""
+
+    __slots__ = 'packet',
+
+    def __init__(self, tid: int, clock: float) -> None:
+        super().__init__()
+        self.packet = MayPack(tid, clock)
+
+    def send(self, client: Requester) -> None:
+        if client.primary.knows(MayPack):
+            client.ask(client.primary, self.packet, self)
+        else:
+            self.succeed(client, False)
+
+    def answered(self, client: Requester, peer: Peer, answer: Any) -> None:
+        self.succeed(client, True)
+
+
 class KeepGarbage(PrimaryRequest):
     """Disable garbage collection for all later packs, by any client.  Only an `urgent` request
-    times out.  A refused request is repeated; `logged` is the last refusal."""
+    times out.  A refused request is repeated; `logged` is the last refusal.  See SetPackGc for
+    `mounted`."""
 
-    __slots__ = 'urgent', 'logged'
+    __slots__ = 'urgent', 'logged', 'mounted'
 
-    def __init__(self, urgent: bool, logged: str | None = None) -> None:
+    def __init__(self, urgent: bool, logged: str | None = None, mounted: str = '') -> None:
         super().__init__()
         self.urgent = urgent
         self.logged = logged
+        self.mounted = mounted
 
     def resume(self, client: Requester) -> None:
         client.keeping = self           # a client that replaces this one continues the request
         super().resume(client)
 
     def send(self, client: Requester) -> None:
-        if client.table.collects:
-            client.ask(client.primary, SetPackGc(False), self)
+        if client.table.collects or self.mounted:
+            client.ask(client.primary, SetPackGc(False, self.mounted), self)
         else:
             self.succeed(client)
 
@@ -126,13 +148,13 @@ class KeepGarbage(PrimaryRequest):
         return self.urgent
 
     def finished(self, client: Requester) -> None:
-        if self.error is not None:
+        if self.error is not None and (client.table is None or client.table.collects):
             logged = str(self.error)
             if logged != self.logged:
                 client.log('pack-gc false is not in effect: packs by other clients may remove'
                            ' unreferenced objects: %s', logged, level=logging.WARNING)
-            client.set_timer(KEEP, client.now + AGAIN,
-                             lambda client: client.attempt(KeepGarbage(False, logged)))
+            again = KeepGarbage(False, logged, self.mounted)
+            client.set_timer(KEEP, client.now + AGAIN, lambda client: client.attempt(again))
 
 
 @handles(PackAdvanced, sender=NodeKind.MASTER)

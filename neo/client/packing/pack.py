@@ -1,12 +1,11 @@
 """`Storage.pack`."""
 import logging
-import math
 import threading
 import time
 from collections.abc import Iterator
 from contextlib import closing, contextmanager, nullcontext, suppress
 
-from ...cluster.durations import period_words
+from ...cluster.durations import days_text, period_words
 from ...cluster.formatting import size_text
 from ...cluster.ids import tid_at, tid_text, time_of, utc
 from ...cluster.table.timelines import binding, is_removed
@@ -14,7 +13,7 @@ from ...protocol.limits import CLOCK_TOLERANCE
 from ...protocol.packets import TakeTurn
 from ...runtime.system.locks import reentrant_lock
 from ..core.holds import TurnRequest
-from ..core.primary_requests import KeepGarbage
+from ..core.primary_requests import KeepGarbage, PackPermission
 from ..exception import BrokenData, NEOStorageError, RequestRefused
 from ..history.iteration import chunks
 from .collector import SAID, ChunkCollector, Collector
@@ -23,7 +22,6 @@ from .deletions import is_of_pack
 UNKNOWN_AGE = ('pack: unreferenced objects are kept: keep-history has removed the history up to %s,'
                ' so this pack cannot spare those that were unlinked after the requested time. To'
                ' remove them, pack with no more days than keep-history, or set collect-every')
-DAY = 86400
 ROUNDING = 1e-5                 # the relative error of a number of days with six digits
 ENDANGERED = ('pack: if the other copy is lost before the out-of-date storage %s has replicated'
               ' everything up to now, even a forced start may fail, and only a backup remains')
@@ -57,8 +55,8 @@ class Packer:
         else:
             self._access.call(lambda core: core.attempt(KeepGarbage(False)))
 
-    def run(self, seconds, referencesf, gc, dry_run, warns=False):
-        """See `Storage.pack`.  With `warns`, log what it removes despite keep-history."""
+    def run(self, seconds, referencesf, gc, dry_run, guarded=False):
+        """See `Storage.pack`.  A `guarded` pack respects keep-history, and logs its risks."""
         mine = threading.Lock()
         with mine:                      # an interrupt can come anywhere, and it is left
             with self._lock:
@@ -66,12 +64,19 @@ class Packer:
                     raise NEOStorageError('this storage is already being packed')
                 self._latest = mine
             with nullcontext() if dry_run else turn_to_pack(self._access), self._access.hold(0):
-                if warns and (loss := self.loss(seconds, 'pack with days=%s')):
-                    self._log(logging.WARNING, loss)
+                if guarded:
+                    self._check_kept_history(seconds)
                 table = self._history.table()
-                if warns and table.has_lone_copy() and (ids := table.needed_out_of_date()):
+                if guarded and table.has_lone_copy() and (ids := table.needed_out_of_date()):
                     self._log(logging.WARNING, ENDANGERED % ', '.join(ids))
                 return self._run(seconds, referencesf, gc, dry_run)
+
+    def _check_kept_history(self, seconds: float) -> None:
+        """Fail before the scan, which can take hours.  The primary checks again after it."""
+        _, tid = self.limits(seconds)
+        is_checked = self._access.run(lambda core: core.attempt(PackPermission(tid, time.time())))
+        if not is_checked and (loss := self.loss(seconds, 'pack with days=%s')):
+            raise RequestRefused('the pack is refused: ' + loss)
 
     def limits(self, seconds: float) -> tuple[int, int]:
         """Return the tids up to which the history is packed before and after this pack."""
@@ -90,9 +95,8 @@ class Packer:
         start = max(packed, tid_at(max(0, time.time() - age + kept * ROUNDING)))
         if not self.has_commits(start, tid):
             return ''
-        days = '%.10g' % (math.ceil(age * 10_000 / DAY) / 10_000)
         return ('this pack removes the history up to %s, although keep-history is %s. To keep that'
-                ' much, %s' % (utc(time_of(tid)), period_words(kept), remedy % days))
+                ' much, %s' % (utc(time_of(tid)), period_words(kept), remedy % days_text(age)))
 
     def has_commits(self, after: int, upto: int) -> bool:
         """Return whether anything but a pack may have committed in this range."""

@@ -463,6 +463,7 @@ def summary(description: DescribeCluster.Answer) -> Data:
             'filling': filling(description),
             'pack': pack(description) if description.table else None,
             'pack_gc': description.table.collects if description.table else None,
+            'mounted_database': description.mounted or None,
             'pack_metadata': Policies.of(description.table.policies).prunes
             if description.table else None,
             'placeholders': Policies.of(description.table.policies).placeholders

@@ -233,6 +233,11 @@ RELEASED_BACKUP = _declare(
 
 
 # -- packs and collections --------------------------------------------------------------------
+class MountedDatabase(NamedTuple):
+    """A lasting database that an application has opened beside this one."""
+    name: str
+
+
 class ChosenPolicy(NamedTuple):
     """A policy that is off by default, and that an operator has turned off."""
     name: str
@@ -293,7 +298,14 @@ class DeletionWait(NamedTuple):
 
 CHOSEN_POLICIES = _declare(
     'chosen policies', ChosenPolicy, LAZY,
-    if_lost='A move from ZEO takes the policy for undecided, and applies its own default.')
+    if_lost='A move from ZEO takes the policy for undecided, and applies its own default.'
+            ' Applications may pack despite `keep-history all`.')
+CHOSEN_PACK_GC = _declare(
+    'chosen pack-gc', Flag, WITH_TABLE,
+    if_lost='An application with a mounted database turns garbage collection off again.')
+MOUNTED_DATABASE = _declare(
+    'mounted database', MountedDatabase, LAZY,
+    if_lost='The status does not say why pack-gc is false, until an application starts.')
 SLOW_CLOCK = _declare(
     'slow clock', SlowClock, LAZY,
     if_lost='Tids that look older than they are can be packed early.')

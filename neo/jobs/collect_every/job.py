@@ -20,7 +20,8 @@ from .candidate_lists import Exchange
 from .unreadable_references import Opaque, check_root, references
 
 OPAQUE = ('only the application can read references, so only old revisions are removed. Call'
-          ' db.pack() in the application instead, and run `neoctl set collect-every never`')
+          ' db.pack() with the days of keep-history in the application instead, and run'
+          ' `neoctl set collect-every never`')
 ONE_OPAQUE = ('object %#x cannot be read, and object %#x refers to it. If the application cannot'
               ' load it either, %s. Otherwise %s')
 CHANGED = 'the settings or the timeline of the cluster have changed'

@@ -35,7 +35,7 @@ from .copies.retiring import dismiss
 from .database_size import size_of_one_copy
 from .parts import MasterWithServing
 from .reachability.slow_storages import bypasses_slow
-from .settings import choices
+from .settings import choices, pack_gc
 
 ADMIN = NodeKind.ADMIN
 
@@ -108,6 +108,7 @@ def describe_ids(master: MasterWithServing, peer: Peer, packet: DescribeIds,
         set_aside=tuple(serving.bypass_times.set_aside()) if serving else (),
         pack_awaits=as_reason(serving.packing.awaited) if serving else '',
         pack_awaits_standby=bool(serving and serving.packing.awaits_standby()),
+        mounted=pack_gc.mounted_database(master.notes, master.tables.in_force) if serving else '',
         clock_gaps=serving.clock_watch.gaps() if serving else (),
         refusal=refused_for[0] if refused_for else None))
 

@@ -55,3 +55,16 @@ def test_who_takes_the_place_of_a_client_tells_what_it_could_not() -> None:
     successor = Conversation(former=child.client)
     successor.up(id='C3')
     assert not successor.master.heard           # the operator may have changed it since then
+
+
+def test_a_mounted_database_is_named_in_every_repetition() -> None:
+    """Without the name, the request would override an operator's `pack-gc true`."""
+    c = Conversation()
+    c.up()
+    c.do('attempt', KeepGarbage(True, mounted='archive'))
+    c.master.refuses(SetPackGc, ErrorCode.REFUSED, 'some reason')
+    c.fire(KEEP)
+    c.master.hears(SetPackGc, mounted='archive')
+    child = Conversation(former=c.client)
+    child.up(id='C2')
+    child.master.hears(SetPackGc, mounted='archive')

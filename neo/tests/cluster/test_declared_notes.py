@@ -30,6 +30,8 @@ NEO_2_8: dict[str, tuple[tuple[int, ...], tuple[str, ...], dict[str, Any]]] = {
     'check': PASS,
     'checked': PASS,
     'checked backups': ((), ('/weekly',), dict(path='/weekly')),
+    'chosen pack-gc': FLAG,
+    'mounted database': ((), ('archive',), dict(name='archive')),
     'chosen policies': ((), ('keep-history',), dict(name='keep-history')),
     'clean cuts': ((), (TIMELINE,), dict(timeline=TIMELINE)),
     'collection': ((TIME, 10, 900, 2, 4499, 86399, 1), (),

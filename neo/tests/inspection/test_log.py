@@ -97,13 +97,14 @@ def test_the_manual_recovers_a_deleted_folder(site: Site) -> None:
 
 def test_a_packed_folder_is_looked_for_in_the_backup(site: Site) -> None:
     """With `keep-history`, a load from a packed time raises an error that advises a retry."""
-    site.ctl('set', 'keep-history', '7d', '-y')
     site.root['site'] = PersistentMapping(news=Page())
     site.commit()
     del site.root['site']['news']
     site.commit('anna', '/site/news/delete_confirmation')
     deletion, = tids(site, '--grep', 'delete')
     site.db.pack(time.time() + 1)
+    site.ctl('set', 'keep-history', '7d', '-y')
+    site.db.storage.ping()
     with pytest.raises(RepairError, match='Take the past from a backup'):
         recover_item(site.root['site'], 'news', int(deletion, 16))
 

@@ -6,11 +6,11 @@ import sys
 
 from ZODB.serialize import referencesf
 
-from ...client.Storage import Storage
+from ...client.tool_storages import WorkerStorage
 
 
 def main() -> None:
     masters, name, when = sys.argv[1:]
-    storage = Storage(master_nodes=masters, name=name)
+    storage = WorkerStorage(master_nodes=masters, name=name)
     storage.pack(float(when), referencesf)
     storage.close()

@@ -9,6 +9,7 @@ import ZODB
 from ZODB.utils import u64, z64
 
 from ...client.Storage import Storage
+from ...client.tool_storages import WorkerStorage
 from ...cluster.ids import standby_key
 from ...cluster.monitoring.summary import pack as pack_state
 from ...local.process import Process, poll
@@ -207,6 +208,10 @@ class Site:
     # -- clients ------------------------------------------------------------------------------
     def client(self, **options: Any) -> Any:
         return Storage(self.cluster.masters, self.name, wait_timeout=DEADLINE, **options)
+
+    def packer(self) -> Any:
+        """Return a storage that packs as neoctl does, whatever `keep-history` is."""
+        return WorkerStorage(self.cluster.masters, self.name, wait_timeout=DEADLINE)
 
     def last_tid(self) -> int:
         with closing(self.client(read_only=True)) as storage:

@@ -75,7 +75,7 @@ def test_the_next_primary_takes_a_pack_for_automatic_if_history_is_limited(
         site.order(SetPolicy('keep-history', DAY))
     site.delay(packets.TableInForce)
     site.next_term(packed=site.first)
-    assert refusal in site.refusal(site.client, OrderPack(site.last, 0))
+    assert refusal in site.refusal(site.talk.client(database='worker'), OrderPack(site.last, 0))
 
 
 def test_commands_wait_for_the_pack_of_an_automatic_collection() -> None:
@@ -380,7 +380,7 @@ def test_a_hold_is_shown_only_while_it_prevents_packs(end: str) -> None:
     elif end == 'policy':
         site.order(SetPolicy('keep-history', DAY))
     else:
-        site.ask(site.client, OrderPack(site.commit(), 0))
+        site.ask(site.talk.client(database='worker'), OrderPack(site.commit(), 0))
         site.run(1)
     assert not is_held(site)
 
@@ -418,8 +418,8 @@ def test_a_slow_clock_is_no_problem_if_no_history_is_kept() -> None:
 
 def test_a_slow_clock_is_noted_even_if_no_pack_is_due() -> None:
     site = Timed()
-    site.order(SetPolicy('keep-history', DAY))
     site.ask(site.client, OrderPack(site.last, 0))
+    site.order(SetPolicy('keep-history', DAY))
     site.next_term(clock=2 * DAY)
     site.commit()
     site.run(2)

@@ -10,6 +10,7 @@ from tempfile import mkdtemp
 
 import pytest
 
+from neo.client.exception import RequestRefused
 from neo.cluster.ids import moment, tid_at
 from neo.local.process import Process
 from neo.protocol.packets import SetPolicy
@@ -63,7 +64,7 @@ def commit_at(storage, days):
 
 
 @pytest.mark.parametrize('release', [None, NEO_2_3])
-def test_a_pack_of_history_that_is_to_be_kept(start, release, caplog):
+def test_a_pack_of_history_that_is_to_be_kept(start, release):
     with Cluster(admin=True, spawn=Releases(release) if release else Fork) as cluster:
         storage = cluster.wait_running().client()
         commit_at(storage, -1.07)
@@ -80,10 +81,11 @@ def test_a_pack_of_history_that_is_to_be_kept(start, release, caplog):
             assert 'packed' in at_once(start(*pack, *offer.groups(), days_ahead=ahead))
         at_once(start(*pack, '--days', 1.08))       # no transaction is that old
         storage.pack(time.time() - 1.0834 * DAY, None, gc=False)
-        assert len(storage.undoLog(0, 9)) == 2 and 'keep-history' not in caplog.text
+        assert len(storage.undoLog(0, 9)) == 2
         assert 'days=' not in at_once(start(*pack, '--days', 1, '-y'))
-        storage.pack(time.time(), None, gc=False)
-        assert not storage.undoLog(0, 9) and 'pack with days=1.0834' in caplog.text
+        with pytest.raises(RequestRefused, match='ack with days=1.0834'):
+            storage.pack(time.time(), None, gc=False)
+        assert storage.undoLog(0, 9)
 
 
 def test_a_pack_of_history_that_a_backup_lacks(start, tmp_path):

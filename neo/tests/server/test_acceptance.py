@@ -7,8 +7,9 @@ import pytest
 from ...backup.access import Access
 from ...backup.store.directory import Directory
 from ...backup.store.timeline_record import ACCEPTED
+from ...cluster.monitoring.summary import policies
 from ...cluster.table.partition_table import PartitionTable
-from ...cluster.table.policies import KEEP_HISTORY
+from ...cluster.table.policies import CHOSEN, KEEP_HISTORY
 from ...local import control
 from ...protocol.limits import MiB
 from ...protocol.types import RestoreEnd
@@ -123,3 +124,9 @@ def test_an_acceptance_that_fails_leaves_the_backup_alone(new_server, backup, tm
             assert files_of(backup) == before, said
         finally:
             server.kill()
+
+
+def test_keep_history_all_is_a_choice_although_it_changes_nothing(new_server):
+    cluster = OwnCluster(str(new_server('volume').start().directory))
+    assert cluster.set_keep_history('all') is None
+    assert CHOSEN in policies(cluster.description())[KEEP_HISTORY]['figures']

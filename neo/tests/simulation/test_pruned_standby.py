@@ -158,9 +158,9 @@ def test_a_standby_starts_no_worker_until_it_is_promoted(sites: TwoSites) -> Non
     admin = sites.b.world.machines['A1b'].process
     admin.node.worker.is_available, admin.on_worker = True, jobs.append
     sites.b.order(START)
+    sites.a.sim.wait(sites.a.do(sites.a.pack(sites.a.tids[-1])))
     sites.a.order(SetPolicy('keep-history', 7200))
     sites.a.order(SetPolicy('collect-every', 1))
-    sites.a.do(sites.a.pack(sites.a.tids[-1]))
     sites.run_for(10)
     assert described(sites.b).table.packed and not jobs
     status = sites.b.sim.primary().serving.collecting.status()
@@ -176,8 +176,8 @@ def test_a_promoted_standby_completes_the_collection_of_its_upstream(sites: TwoS
     admin = sites.b.world.machines['A1b'].process
     admin.node.worker.is_available, admin.on_worker = True, jobs.append
     sites.b.order(START)
+    sites.a.sim.wait(sites.a.do(sites.a.pack(sites.a.tids[-1])))
     sites.a.order(SetPolicy('keep-history', 7200))
-    sites.a.do(sites.a.pack(sites.a.tids[-1]))
     sites.run_for(10)
     sites.b.order(STOP)
     sites.run_for(1)

@@ -77,4 +77,5 @@ def enter(client: Mover, watch: Watch, previous: SiteState | None) -> None:
     watch.seek.connect(client)
     keeping = client.keeping
     if keeping is not None and keeping.done and keeping.error is None:
-        client.attempt(KeepGarbage(False))      # the site that was told may have been the standby
+        # The site that was told may have been the standby.
+        client.attempt(KeepGarbage(False, mounted=keeping.mounted))

@@ -9,14 +9,13 @@ from ....cluster.table.cluster_version import is_too_old
 from ....cluster.table.incomplete import ACCEPT, REASONS, incomplete_text, is_partial
 from ....cluster.table.timelines import binding, is_removed
 from ....protocol.packets import (CollectProgress, FindLast, HoldHistory, OrderPack, PackProgress,
-                                  PlanHistory, PruningWanted, ReleaseHold, SetPackGc, TakeTurn,
-                                  Truncate)
+                                  PlanHistory, PruningWanted, ReleaseHold, TakeTurn, Truncate)
 from ....protocol.types import ClusterState, ErrorCode, Incomplete, NodeKind
 from ...announcements import ordered
 from ...status import SERVING
 from ..parts import MasterWithServing
 from .automatic_packs import POLICY
-from .packing import COLLECTS, KEEPS
+from .kept_history import check_pack
 
 
 @handles(PlanHistory, sender=NodeKind.ADMIN)
@@ -85,28 +84,10 @@ def order_pack(master: MasterWithServing, peer: Peer, packet: OrderPack, request
         raise refused('the cluster was reverted to an earlier state after the pack began')
     if master.truncations:
         raise Refused(ErrorCode.NOT_READY, 'the cluster is being truncated')
+    check_pack(master.tables.newest, master.notes, master.serving.holds, peer, packet.tid,
+               master.now)
     master.serving.collecting.pack_ordered(peer, packet)
     master.serving.packing.order(peer, request_id, packet)
-
-
-@handles(SetPackGc, sender=(NodeKind.ADMIN, NodeKind.CLIENT))
-def set_pack_gc(master: MasterWithServing, peer: Peer, packet: SetPackGc, request_id: int) -> None:
-    master.status.check_runs()
-    table, collects = master.tables.newest, packet.collects
-    if collects and peer.kind == NodeKind.CLIENT:
-        raise refused('only an operator can enable garbage collection: neoctl set pack-gc true')
-    text = COLLECTS if collects else KEEPS
-    if table.follows and peer.kind == NodeKind.ADMIN:
-        text = ('this does not change cluster %s, whose packs this standby repeats: set it there'
-                ' too. Once this cluster is promoted, %s' % (table.upstream.cluster, text))
-    answer = SetPackGc.Answer(text)
-    if collects == table.collects:
-        master.answer(peer, request_id, answer)
-        return
-    ordered(master, peer, '%s', answer.message)
-    # Once this is answered, no client requests garbage collection.
-    master.serving.commands.write(peer, request_id, table.with_collection(collects), answer,
-                                told=None if collects else master.members.clients)
 
 
 @handles(PackProgress, sender=NodeKind.STORAGE)

@@ -30,8 +30,6 @@ from ..commit.tids import Transactions
 from .standby_waits import StandbyWaits
 
 DONE = 1000                     # thousandths
-COLLECTS = 'packs remove unreferenced objects'
-KEEPS = 'packs remove old revisions only, and keep unreferenced objects'
 FENCED = 'the pack has stopped: another one took over while it was disconnected. Run it again'
 CLAIM = 10.0                    # seconds in which a waiting command is repeated
 STANDBY_POLL = .2

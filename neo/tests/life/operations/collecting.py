@@ -46,7 +46,7 @@ def collect_automatically(life: Life) -> None:
     life.say('%s up to %s' % (site, version))
     outlive(life, version)
     site.packed = max(site.packed, version, key=lambda it: it.tid)
-    with closing(site.client()) as storage:
+    with closing(site.packer()) as storage:
         storage.pack(time_of(version.tid) + 1e-5, referencesf, gc=False)
     site.must('set', 'keep-history', '9999d', '-y')     # longer than any jump of a clock
     attend_to_standbys(life)                            # in a drill, that has created a hold

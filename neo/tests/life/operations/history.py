@@ -69,7 +69,7 @@ def pack_site(life: Life, site: Site, version: Version | None = None) -> None:
     life.say('%s up to %s' % (site, version))
     outlive(life, version)
     site.packed = max(site.packed, version, key=lambda it: it.tid)
-    with closing(site.client()) as storage:
+    with closing(site.packer()) as storage:
         storage.pack(time_of(version.tid) + 1e-5, referencesf)
     life.record_deletions(site)
 

@@ -45,7 +45,7 @@ def policies_on(life: Life, kept: str = '') -> Iterator[None]:
     site.wait()
     life.serve(Request.delete)
     outlive(life, site.head)
-    with closing(site.client()) as storage:
+    with closing(site.packer()) as storage:
         storage.pack(time_of(site.head.tid) + 1e-5, referencesf, gc=False)
     site.packed = site.head
     life.record_deletions(site)

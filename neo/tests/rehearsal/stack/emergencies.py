@@ -29,9 +29,7 @@ def pack_and_stop_packs(site: Site, traffic: Traffic) -> None:
     manual = site.lab.manual
     site.lab.substitute("the container's commands for a full disk run on a disk that has room")
     site.run(*FULL_DISK)
-    site.converse(manual.quoted(*FULL_DISK, 'docker exec -it'))
     site.converse(*manual.block(*FULL_DISK, 1))
-    site.converse('docker exec -it NEO neoctl set pack-gc true')
 
     limit = 'keep-history 7 days'
     summary, stop_packs = manual.block(*DELETED)

@@ -1,0 +1,80 @@
+"""`db.pack()` fails if it would remove history that keep-history keeps."""
+import logging
+import time
+from collections.abc import Iterator
+from contextlib import closing
+
+import pytest
+import ZODB
+from persistent.mapping import PersistentMapping
+from ZODB.serialize import referencesf
+
+from ...client.exception import RequestRefused
+from ...client.packing.pack import Packer
+from ...protocol.packets import AdoptPolicies, SetPolicy
+from ..advice import advised
+from ..daemons import Cluster
+
+WEEK = 7 * 86400
+
+
+@pytest.fixture
+def cluster() -> Iterator[Cluster]:
+    with Cluster(admin=True) as cluster:
+        yield cluster.wait_running()
+
+
+@pytest.fixture
+def db(cluster: Cluster) -> Iterator[ZODB.DB]:
+    """A database in which a page was just deleted."""
+    with closing(ZODB.DB(cluster.client(cache_size=0))) as db:
+        with db.transaction() as connection:
+            connection.root.page = PersistentMapping()
+        with db.transaction() as connection:
+            del connection.root.page
+        yield db
+
+
+def refusal(db: ZODB.DB, days: float = 0) -> str:
+    with pytest.raises(RequestRefused) as raised:
+        db.pack(days=days)
+    assert len(db.undoLog(0, 9)) == 3
+    return str(raised.value)
+
+
+def test_only_neoctl_erases_kept_history(cluster: Cluster, db: ZODB.DB,
+                                         caplog: pytest.LogCaptureFixture) -> None:
+    cluster.ask(SetPolicy('keep-history', WEEK))
+    with caplog.at_level(logging.INFO, 'neo.client'):
+        message = refusal(db)
+    assert 'days=7 ' in message
+    assert 'packing the history' not in caplog.text     # it has failed before its scan
+    db.pack(days=7)
+    assert len(db.undoLog(0, 9)) == 3
+    assert cluster.ctl(*advised(message, 'To erase more history, run `neoctl pack`'), '-y')[1] == 0
+    assert not db.undoLog(0, 9)
+
+
+def test_an_operator_has_chosen_to_keep_all(cluster: Cluster, db: ZODB.DB) -> None:
+    cluster.ask(SetPolicy('keep-history', None))
+    assert cluster.ctl(*advised(refusal(db), 'erase history anyway, run `neoctl pack`'))[1] == 0
+    assert not db.undoLog(0, 9)
+
+
+def test_a_restore_has_suspended_the_policy(cluster: Cluster, db: ZODB.DB) -> None:
+    internals = db.storage.internals
+    internals.ask(AdoptPolicies(internals.table().policies._replace(keep_history=WEEK)))
+    command = advised(refusal(db, days=7), 'Check the site, and then run `neoctl resume`')
+    assert cluster.ctl(*command, '-y')[1] == 0
+    db.pack(days=7)
+
+
+def test_the_policy_is_set_during_the_scan(cluster: Cluster, db: ZODB.DB) -> None:
+    def log(level: int, message: str) -> None:
+        if 'are unreferenced' in message:
+            cluster.ask(SetPolicy('keep-history', WEEK))
+    internals = db.storage.internals
+    packer = Packer(internals.access, internals.history, log)
+    with pytest.raises(RequestRefused, match='days=7 '):
+        packer.run(time.time(), referencesf, True, False, guarded=True)
+    assert len(db.undoLog(0, 9)) == 3
