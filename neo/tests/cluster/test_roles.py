@@ -16,7 +16,7 @@ READS = {
     'SumObjects', 'SumRecords', 'FetchCandidates',
     'ListRecords', 'Measure', 'ListObjects', 'FoundBroken', 'PrepareUndo', 'FindEarlier',
     'NextOid', 'ReportBackup', 'ReportBackupCheck', 'ReadSnapshot', 'LeaveTrail',
-    'ReportDivergence', 'DescribeIdle', 'RefusePrimary'}
+    'ReportDivergence', 'DescribeIdle', 'RefusePrimary', 'MayPack'}
 
 
 def test_each_packet_of_clients_reads_or_writes() -> None:

@@ -73,10 +73,13 @@ def test_a_snapshot_from_before_the_growth_never_serves(new_server: NewServer, b
     else:
         first.start()
     trio.edit('beside it')
-    first.wait_status('from the past of the site')
+    # If the other masters reach its master before its own storage does, it simply catches up.
+    wait_for(lambda: 'from the past of the site' in first.log()
+             or 'all partitions are up to date' in first.log(), 'the snapshot gives way')
     assert trio.names() == 'beside it later page'
 
-    set_aside_as_advised(first)
+    if 'from the past of the site' in first.log():
+        set_aside_as_advised(first)
     trio.wait_redundant()
     assert trio.names() == 'beside it later page'
     if place == 'shared':
