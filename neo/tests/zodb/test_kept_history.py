@@ -51,13 +51,15 @@ def test_only_neoctl_erases_kept_history(cluster: Cluster, db: ZODB.DB,
     assert 'packing the history' not in caplog.text     # it has failed before its scan
     db.pack(days=7)
     assert len(db.undoLog(0, 9)) == 3
-    assert cluster.ctl(*advised(message, 'To erase more history, run `neoctl pack`'), '-y')[1] == 0
+    command = advised(message, 'To keep only N days, run `neoctl pack --days N`', N=0)
+    assert cluster.ctl(*command, '-y')[1] == 0
     assert not db.undoLog(0, 9)
 
 
 def test_an_operator_has_chosen_to_keep_all(cluster: Cluster, db: ZODB.DB) -> None:
     cluster.ask(SetPolicy('keep-history', None))
-    assert cluster.ctl(*advised(refusal(db), 'erase history anyway, run `neoctl pack`'))[1] == 0
+    command = advised(refusal(db), 'days anyway, run `neoctl pack --days N`', N=0)
+    assert cluster.ctl(*command)[1] == 0
     assert not db.undoLog(0, 9)
 
 

@@ -14,9 +14,9 @@ from ..settings import choices
 from .holds import Holds
 
 LIMITED = ('this pack would remove the history up to %s, but keep-history is %s. Pack with days=%s'
-           ' or more. To erase more history, run `neoctl pack`')
+           ' or more. To keep only N days, run `neoctl pack --days N`')
 UNLIMITED = ('this pack would remove history, but an operator has set keep-history to `all`. To'
-             ' erase history anyway, run `neoctl pack`')
+             ' keep only N days anyway, run `neoctl pack --days N`')
 SUSPENDED = ('this pack would remove history, but all history is kept while keep-history is'
              ' suspended. Check the site, and then run `neoctl resume`')
 
