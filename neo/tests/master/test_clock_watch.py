@@ -189,6 +189,15 @@ def test_a_step_that_is_taken_back_ages_no_history() -> None:
     assert site.serving.automatic_packs.wanted(HOUR) < recent
 
 
+def test_a_refused_pack_counts_its_days_by_the_stepped_clock() -> None:
+    """A client of the previous release sends no time of its own."""
+    site = Site()
+    site.order(packets.SetPolicy('keep-history', 7 * DAY))
+    site.set_clock(12 * HOUR, LASTING + 5)
+    last = site.write(oids=(0,))
+    assert 'days=7.5' in site.refusal(site.client, packets.OrderPack(last, 0))
+
+
 def test_a_small_step_is_followed_without_a_warning() -> None:
     site = Site()
     site.set_clock(4)
