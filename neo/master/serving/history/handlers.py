@@ -85,7 +85,7 @@ def order_pack(master: MasterWithServing, peer: Peer, packet: OrderPack, request
     if master.truncations:
         raise Refused(ErrorCode.NOT_READY, 'the cluster is being truncated')
     check_pack(master.tables.newest, master.notes, master.serving.holds, peer, packet.tid,
-               master.now)
+               master.serving.clock.time())
     master.serving.collecting.pack_ordered(peer, packet)
     master.serving.packing.order(peer, request_id, packet)
 
