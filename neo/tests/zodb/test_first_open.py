@@ -11,7 +11,8 @@ from ZODB.POSException import ReadOnlyError
 from ZODB.utils import load_current, z64
 
 from ..daemons import Cluster
-from .calls import count
+from .calls import count, retried
+from .test_after_vote import Interrupted
 
 
 class Overtaken:
@@ -50,6 +51,19 @@ def test_the_loser_uses_the_root_of_the_winner(
         assert storage.was_overtaken
         assert connection.root.n == 1
         assert len(storage.history(z64, 10)) == 2       # the loser has committed nothing
+
+
+@pytest.mark.release
+def test_the_loser_has_lost_its_vote_too(cluster: Cluster) -> None:
+    def lose_vote() -> None:
+        cluster.kill()
+        cluster.start()
+        with closing(retried(lambda: ZODB.DB(cluster.client()))) as rival:
+            count(rival)
+    storage = Interrupted(cluster.client())
+    storage.after_vote = lose_vote
+    with closing(ZODB.DB(storage)) as db, db.transaction() as connection:
+        assert connection.root.n == 1
 
 
 def test_many_open_it_at_once(cluster: Cluster) -> None:
