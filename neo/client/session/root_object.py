@@ -12,6 +12,8 @@ from ZODB.POSException import ConflictError, POSKeyError, ReadConflictError
 from ZODB.serialize import ObjectWriter
 from ZODB.utils import load_current, z64
 
+from ..exception import FailedAfterVote
+
 DESCRIPTION = 'initial database creation'       # as ZODB writes it
 
 
@@ -32,7 +34,7 @@ def _load_root(instance: Any) -> Any:
     except ReadConflictError:
         pass                            # another process has created it since the snapshot
     except POSKeyError:
-        with suppress(ConflictError):   # another process was faster
+        with suppress(ConflictError, FailedAfterVote):      # another process was faster
             _create_root(storage)
     # Loading the current revision waits for its invalidation, so the next snapshot contains it.
     load_current(storage, z64)
