@@ -131,6 +131,7 @@ def test_a_cluster_needs_a_name():
     (['--nonsense'], 'unrecognized arguments: --nonsense'),
     (['--clus=test'], 'unrecognized arguments'),
     (['extra'], 'unrecognized arguments: extra'),
+    (['--databse', 'neo:two words@neo'], 'unrecognized arguments: --databse neo@neo: did you'),
     (['--databse=neo:se:cret@neo'],
      'unrecognized arguments: --databse=neo@neo: did you mean --database? (see'),
     (['-c'], 'expected one argument')])
