@@ -10,6 +10,8 @@ from .conf_syntax import one_line
 from .suggestions import SURPLUS, Candidate, closest, in_other_program, other_programs
 
 INVALID_COMMAND = r'argument (?:COMMAND|WHAT): invalid choice: (.*) \(choose from .*\)'
+# A database's password among unknown arguments.  Unlike `one_line`, this allows spaces in it.
+PASSWORD = r'(?s)(?<=\w)(?<!^unrecognized arguments):.*@'
 # These override a safeguard or remove something, whether or not their command names them.
 RISKY_OPTIONS = '--yes', '--force', '--expire', '--accept-data', '--reset-masters'
 
@@ -36,6 +38,8 @@ class Parser(argparse.ArgumentParser):
         super().exit(status, message)
 
     def error(self, message: str) -> NoReturn:
+        if message.startswith('unrecognized arguments: '):
+            message = re.sub(PASSWORD, '@', message)
         if found := re.fullmatch(INVALID_COMMAND, message, re.S):
             word = found[1].strip("'")
             message = 'there is no command ' + (word or "''")
