@@ -48,29 +48,6 @@ def test_the_named_days_work_with_the_clock_of_the_client(ahead: float, days: fl
     site.ask(site.client, pack_of(site, days * DAY, ahead))
 
 
-def after_a_downtime(seconds: float) -> Timed:
-    site = keeping(7 * DAY)
-    site.jump(590)                      # which the primary has not recorded yet
-    site.talk.now += seconds
-    site.next_term()
-    return site
-
-
-@pytest.mark.parametrize('downtime', [0, 1800])
-def test_the_kept_days_still_work_after_a_failover_or_a_reboot(downtime: float) -> None:
-    site = after_a_downtime(downtime)
-    site.ask(site.client, pack_of(site, 7 * DAY))
-    assert 'days=7 ' in site.refusal(site.client, pack_of(site, 0))
-
-
-@pytest.mark.parametrize('downtime', [7200, 365 * DAY])
-def test_a_longer_downtime_adds_to_the_days(downtime: float) -> None:
-    site = after_a_downtime(downtime)
-    days, = re.findall(r'days=(\S+)', site.refusal(site.client, pack_of(site, 7 * DAY)))
-    assert float(days) == pytest.approx(7 + downtime / DAY, abs=.01)
-    site.ask(site.client, pack_of(site, float(days) * DAY))
-
-
 def test_neoctl_erases_more_and_an_application_may_repeat_that_pack() -> None:
     site = keeping(7 * DAY)
     site.ask(site.talk.client(database='worker'), OrderPack(site.last, 0))

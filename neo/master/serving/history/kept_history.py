@@ -43,14 +43,12 @@ def check_pack(table: PartitionTable, notes: Notes, holds: Holds, client: Peer, 
     if not kept:
         return
 
-    # A job that packs with exactly the kept days must work although its clock is a little ahead, …
-    margin = kept / 100
-    by_clock = holds.time_before(0) - kept + min(CLOCK_TOLERANCE, margin)
-    # … and although a failover or a reboot has cost some uptime.
-    limit = min(by_clock, holds.time_before(kept - margin))
-    if tid <= tid_at(limit):
+    # A job that packs with exactly the kept days must work although its clock is a little ahead.
+    tolerance = min(CLOCK_TOLERANCE, kept / 100)
+    kept_since = holds.time_before(kept)
+    if tid <= tid_at(kept_since + tolerance):
         return
-    age = clock - holds.time_before(kept)
-    if clock - kept <= limit:
+    age = clock - kept_since
+    if age <= kept + tolerance:
         age = kept
     raise refused(LIMITED, utc(time_of(tid)), period_words(kept), days_text(age))
