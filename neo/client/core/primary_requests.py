@@ -102,23 +102,23 @@ class PackRequest(PrimaryRequest):
 
 
 class PackPermission(PrimaryRequest):
-    """Fails if keep-history forbids a pack up to `tid`.  Result: whether the primary has checked
-    that, which one of NEO 2.9 does not."""
+    """Fails if keep-history forbids a pack up to `tid`.  Result: the time to pack to, or None from
+    a primary of NEO 2.9, which checks nothing."""
 
     __slots__ = 'packet',
 
-    def __init__(self, tid: int, clock: float) -> None:
+    def __init__(self, tid: int, clock: float, time: float) -> None:
         super().__init__()
-        self.packet = MayPack(tid, clock)
+        self.packet = MayPack(tid, clock, time)
 
     def send(self, client: Requester) -> None:
         if client.primary.knows(MayPack):
             client.ask(client.primary, self.packet, self)
         else:
-            self.succeed(client, False)
+            self.succeed(client)
 
     def answered(self, client: Requester, peer: Peer, answer: Any) -> None:
-        self.succeed(client, True)
+        self.succeed(client, answer.time)
 
 
 class KeepGarbage(PrimaryRequest):

@@ -22,6 +22,8 @@ from .deletions import is_of_pack
 UNKNOWN_AGE = ('pack: unreferenced objects are kept: keep-history has removed the history up to %s,'
                ' so this pack cannot spare those that were unlinked after the requested time. To'
                ' remove them, pack with no more days than keep-history, or set collect-every')
+SHORTENED = ('pack: the history since %s is kept, because keep-history does not count the time in'
+             ' which the cluster was down')
 ROUNDING = 1e-5                 # the relative error of a number of days with six digits
 ENDANGERED = ('pack: if the other copy is lost before the out-of-date storage %s has replicated'
               ' everything up to now, even a forced start may fail, and only a backup remains')
@@ -65,18 +67,27 @@ class Packer:
                 self._latest = mine
             with nullcontext() if dry_run else turn_to_pack(self._access), self._access.hold(0):
                 if guarded:
-                    self._check_kept_history(seconds)
+                    seconds = self._allowed_time(seconds)
                 table = self._history.table()
                 if guarded and table.has_lone_copy() and (ids := table.needed_out_of_date()):
                     self._log(logging.WARNING, ENDANGERED % ', '.join(ids))
                 return self._run(seconds, referencesf, gc, dry_run)
 
-    def _check_kept_history(self, seconds: float) -> None:
-        """Fail before the scan, which can take hours.  The primary checks again after it."""
+    def _allowed_time(self, seconds: float) -> float:
+        """Return the time to pack to, or fail before the scan, which can take hours.  The primary
+        checks again after it."""
         _, tid = self.limits(seconds)
-        is_checked = self._access.run(lambda core: core.attempt(PackPermission(tid, time.time())))
-        if not is_checked and (loss := self.loss(seconds, 'pack with days=%s')):
-            raise RequestRefused('the pack is refused: ' + loss)
+        now = time.time()
+        asked = max(0.0, min(now, float(seconds)))
+        allowed: float | None = self._access.run(
+            lambda core: core.attempt(PackPermission(tid, now, asked)))
+        if allowed is None:
+            if loss := self.loss(seconds, 'pack with days=%s'):
+                raise RequestRefused('the pack is refused: ' + loss)
+        elif allowed < asked:
+            self._log(logging.WARNING, SHORTENED % utc(allowed))
+            return allowed
+        return seconds
 
     def limits(self, seconds: float) -> tuple[int, int]:
         """Return the tids up to which the history is packed before and after this pack."""

@@ -23,7 +23,7 @@ def keeping(seconds: int | None) -> Timed:
 def pack_of(site: Timed, seconds: float, ahead: float = 0) -> MayPack:
     """Return the request of a client that keeps `seconds` of history, by a clock that is ahead."""
     clock = site.talk.now + ahead
-    return MayPack(tid_at(clock - seconds), clock)
+    return MayPack(tid_at(clock - seconds), clock, clock - seconds)
 
 
 def test_a_client_of_the_previous_release_is_refused_too() -> None:
@@ -48,11 +48,34 @@ def test_the_named_days_work_with_the_clock_of_the_client(ahead: float, days: fl
     site.ask(site.client, pack_of(site, days * DAY, ahead))
 
 
+@pytest.mark.parametrize('downtime', [0, DAY, 365 * DAY])
+def test_a_job_with_the_kept_days_packs_less_after_a_restart(downtime: int) -> None:
+    site = keeping(7 * DAY)
+    site.jump(400)                      # the restart loses these seconds too
+    stopped = site.talk.now
+    site.talk.now += downtime
+    site.next_term()
+    allowed = site.ask(site.client, pack_of(site, 7 * DAY)).time
+    assert allowed == pytest.approx(stopped - 400 - 7 * DAY, abs=20)
+    site.ask(site.client, MayPack(tid_at(allowed), site.talk.now, allowed))
+    assert 'keep-history' in site.refusal(site.client, pack_of(site, 7 * DAY - 400))
+
+
+def test_a_pack_that_removes_no_kept_history_is_not_shortened() -> None:
+    site = keeping(7 * DAY)
+    request = pack_of(site, 7 * DAY, ahead=100)
+    assert site.ask(site.client, request).time == request.time
+
+
 def test_neoctl_erases_more_and_an_application_may_repeat_that_pack() -> None:
     site = keeping(7 * DAY)
     site.ask(site.talk.client(database='worker'), OrderPack(site.last, 0))
     assert site.table.packed == site.last
     site.ask(site.client, OrderPack(site.last, 0))
+    site.talk.now += 10 * DAY
+    site.next_term()
+    time = site.talk.now - 7 * DAY
+    assert site.ask(site.client, MayPack(site.last, site.talk.now, time)).time == time
 
 
 def test_the_default_and_zero_promise_nothing() -> None:

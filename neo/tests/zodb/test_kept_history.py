@@ -13,7 +13,7 @@ from ...client.exception import RequestRefused
 from ...client.packing.pack import Packer
 from ...protocol.packets import AdoptPolicies, SetPolicy
 from ..advice import advised
-from ..daemons import Cluster
+from ..daemons import Cluster, wait_for
 
 WEEK = 7 * 86400
 
@@ -54,6 +54,21 @@ def test_only_neoctl_erases_kept_history(cluster: Cluster, db: ZODB.DB,
     command = advised(message, 'To keep only N days, run `neoctl pack --days N`', N=0)
     assert cluster.ctl(*command, '-y')[1] == 0
     assert not db.undoLog(0, 9)
+
+
+@pytest.mark.release
+def test_a_job_with_the_kept_time_works_after_a_restart(
+        cluster: Cluster, db: ZODB.DB, caplog: pytest.LogCaptureFixture) -> None:
+    kept = 10
+    committed = time.time()
+    cluster.kill()
+    wait_for(lambda: time.time() > committed + kept, 'a downtime beyond the kept time')
+    cluster.start()
+    cluster.wait_running()
+    cluster.ask(SetPolicy('keep-history', kept))
+    db.pack(t=committed)
+    assert 'the time in which the cluster was down' in caplog.text
+    assert len(db.undoLog(0, 9)) == 3
 
 
 def test_an_operator_has_chosen_to_keep_all(cluster: Cluster, db: ZODB.DB) -> None:

@@ -23,9 +23,20 @@ SUSPENDED = ('this pack would remove history, but all history is kept while keep
 
 @handles(MayPack, sender=NodeKind.CLIENT, phase=ClusterState.RUNNING)
 def may_pack(master: MasterWithServing, peer: Peer, packet: MayPack, request_id: int) -> None:
-    check_pack(master.tables.newest, master.notes, master.serving.holds, peer, packet.tid,
-               packet.clock)
-    master.answer(peer, request_id, MayPack.Answer())
+    table = master.tables.newest
+    holds = master.serving.holds
+    kept = table.policies.keep_history
+    tid = packet.tid
+    time = packet.time
+    if kept and tid > table.packed:
+        kept_since = holds.time_before(kept)
+        asks_for_enough = time <= master.serving.clock.time() - kept + _tolerance(kept)
+        # Downtime does not age history, and a job with a fixed number of days cannot know of it.
+        if asks_for_enough and tid > tid_at(kept_since + _tolerance(kept)):
+            time = kept_since
+            tid = tid_at(kept_since)
+    check_pack(table, master.notes, holds, peer, tid, packet.clock)
+    master.answer(peer, request_id, MayPack.Answer(time))
 
 
 def check_pack(table: PartitionTable, notes: Notes, holds: Holds, client: Peer, tid: int,
@@ -43,8 +54,7 @@ def check_pack(table: PartitionTable, notes: Notes, holds: Holds, client: Peer, 
     if not kept:
         return
 
-    # A job that packs with exactly the kept days must work although its clock is a little ahead.
-    tolerance = min(CLOCK_TOLERANCE, kept / 100)
+    tolerance = _tolerance(kept)
     kept_since = holds.time_before(kept)
     if tid <= tid_at(kept_since + tolerance):
         return
@@ -52,3 +62,8 @@ def check_pack(table: PartitionTable, notes: Notes, holds: Holds, client: Peer, 
     if age <= kept + tolerance:
         age = kept
     raise refused(LIMITED, utc(time_of(tid)), period_words(kept), days_text(age))
+
+
+def _tolerance(kept: int) -> float:
+    """A job that packs with exactly the kept days must work although its clock is a bit ahead."""
+    return min(CLOCK_TOLERANCE, kept / 100)
