@@ -64,8 +64,12 @@ class Policy(NamedTuple):
             self.example))
 
     def text(self, seconds: int | None) -> str:
-        """Return the value as commands and JSON have it."""
+        """Return the value as JSON has it."""
         return self.off if seconds is None else period_text(seconds)
+
+    def argument(self, seconds: int | None) -> str:
+        """Return the value for `neoctl set`, which may refuse the unit `m`."""
+        return self.text(seconds).replace('m', 'min')
 
     def words(self, seconds: int | None) -> str:
         return self.off if seconds is None else period_words(seconds)

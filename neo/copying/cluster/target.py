@@ -91,7 +91,7 @@ class ClusterTarget(StorageTarget):
         own = self.facts().policies or NO_POLICIES
         if policies._replace(blobs=NO_BUCKETS, suspended=(), placeholders=False) == NO_POLICIES:
             return []
-        values = {name: policy.text(policy.of(policies)) for name, policy in POLICIES.items()
+        values = {name: policy.argument(policy.of(policies)) for name, policy in POLICIES.items()
                   if policy.of(policies) != policy.of(own)}
         if policies.prunes != own.prunes:
             values['pack-metadata'] = str(policies.prunes).lower()

@@ -252,6 +252,7 @@ def test_a_policy_that_waits_for_the_application(other: Cluster, source: Path) -
 def test_the_policies_of_the_source(site: Site, other: Cluster) -> None:
     other.drop_policies()
     ctl(site.cluster, 'set', 'keep-history', '7d', '-y')
+    ctl(site.cluster, 'set', 'collect-every', '90min', '-y')
     policies = site.cluster.describe().table.policies
     for line in client_target('other', other.client()).adopt_policies(policies):
         ctl(other, *advised(line, 'after the migration, run `neoctl set %s %s`'))
