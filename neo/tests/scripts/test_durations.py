@@ -36,3 +36,8 @@ def test_a_setting_that_removes_data_refuses_a_bare_m(name: str,
     with pytest.raises(SystemExit):
         neoctl.main(['set', name, '-y', '6m'])
     assert 'For 6 minutes, write 6min. For 6 months, write 180d' in capsys.readouterr().err
+
+
+def test_a_setting_that_removes_nothing_takes_a_bare_m() -> None:
+    options = neoctl.shared_parser().parse_args(['set', 'rebuild-after', '30m'])
+    assert options.period.seconds == 1800
