@@ -7,11 +7,12 @@ from neo.cluster.ids import tid_at, time_of, utc
 from neo.cluster.monitoring.problems import CLOCK
 from neo.cluster.nodes import roles
 from neo.cluster.nodes.system_clock import LASTING
+from neo.cluster.table.timeline_ids import Event, start_of
 from neo.master.last_backup import FAILURE_LIFETIME
 from neo.master.serving.commit.clock_watch import FOLLOWS, STAYS
 from neo.protocol import packets
 from neo.protocol.limits import EXPIRY_NOTICE
-from neo.protocol.types import Certificate, ClockGap
+from neo.protocol.types import Certificate, ClockGap, RestoredFrom
 
 from .conversation import Party
 from .timed import DAY, Timed
@@ -133,6 +134,28 @@ def test_a_step_that_a_tid_has_used_stays() -> None:
     last = site.serving.transactions.last_told
     site.next_term()
     assert site.write(oids=(0,)) > last
+
+
+def test_a_step_that_dates_a_timeline_stays() -> None:
+    site = Site()
+    site.set_clock(HOUR, LASTING + 5)
+    start = start_of(site.serving.truncation.new_timeline(Event.TRUNCATION))
+    site.set_clock(0)
+    assert start and start.time < site.write(oids=(0,))
+
+
+@pytest.mark.parametrize('has_new_term', [False, True])
+def test_a_step_that_dates_the_end_of_a_restore_stays(has_new_term: bool) -> None:
+    site = Site()
+    site.ask(site.client, packets.AdoptFacts(0, 0, 0, True))
+    site.ask(site.client, packets.RecordRestore(RestoredFrom(b's' * 16, 1, 0, 5)))
+    site.set_clock(HOUR, LASTING + 5)
+    site.ask(site.client, packets.AdoptFacts(0, 0, 0, False))
+    end, = site.serving.finished_restores.read()
+    if has_new_term:
+        site.next_term(clock=HOUR)
+    site.set_clock(0)
+    assert end.time < site.write(oids=(0,))
 
 
 def test_only_the_unused_step_is_taken_back() -> None:

@@ -176,6 +176,15 @@ def test_an_open_transaction_is_awaited_forever_and_becomes_a_problem(site: Site
     assert not site.admin.hears(Sweep)
 
 
+def test_the_grace_period_does_not_pass_while_the_cluster_is_down(site: Site) -> None:
+    site.run_round()
+    before = site.job.time
+    site.talk.now += 365 * DAY
+    site.next_term()
+    site.start_worker()
+    assert site.job.time == pytest.approx(before, abs=60)
+
+
 def test_a_round_waits_for_an_admin_node(site: Site) -> None:
     site.run(PERIOD)
     site.admin.leave()

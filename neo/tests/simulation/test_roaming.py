@@ -14,7 +14,7 @@ from neo.client.exception import (ClusterRefused, ClusterUnavailable, OutcomeUnk
 from neo.client.history.scans import TransactionsChunk
 from neo.cluster.table.sites import SiteRole, is_paused
 from neo.protocol import limits
-from neo.protocol.packets import Finish, ListTransactions
+from neo.protocol.packets import Finish, ListTransactions, SetPackGc
 from neo.protocol.types import NO_SITE, Claim, ClusterState
 from neo.simulation.inventory import Thread, records_of
 from neo.simulation.roaming import Roamer
@@ -287,6 +287,18 @@ def test_pack_gc_false_is_repeated_at_each_site(sites: TwoSites) -> None:
     sites.a.sim.restart()
     wait_until_at(sites, roamer, sites.a, 10)
     assert sites.run_for(1, lambda: not table_of(sites.a).collects)
+
+
+def test_a_mounted_database_is_named_at_each_site(sites: TwoSites) -> None:
+    """Without the name, the request would override an operator's `pack-gc true`."""
+    sites.a.order(SetPackGc(True))
+    stop(sites.a)
+    roamer = start(sites, fallback=True)
+    assert call(sites, roamer, 'attempt', KeepGarbage(True, mounted='archive')) is None
+    sites.a.sim.restart()
+    wait_until_at(sites, roamer, sites.a, 10)
+    sites.run_for(1)
+    assert table_of(sites.a).collects
 
 
 def test_an_import_into_a_fenced_site_fails(sites: TwoSites) -> None:
