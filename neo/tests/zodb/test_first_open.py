@@ -1,6 +1,8 @@
 """Several processes open an empty database at the same time."""
+import socket
+import threading
 from collections.abc import Callable
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import ThreadPoolExecutor, wait
 from contextlib import closing
 from typing import Any
 
@@ -10,9 +12,11 @@ from zc.zlibstorage import ZlibStorage
 from ZODB.POSException import ReadOnlyError
 from ZODB.utils import load_current, z64
 
+from ...client.core.operation import LOOK
 from ..daemons import Cluster
 from .calls import count, retried
 from .test_after_vote import Interrupted
+from .test_early_loads import relay
 
 
 class Overtaken:
@@ -64,6 +68,21 @@ def test_the_loser_has_lost_its_vote_too(cluster: Cluster) -> None:
     storage.after_vote = lose_vote
     with closing(ZODB.DB(storage)) as db, db.transaction() as connection:
         assert connection.root.n == 1
+
+
+@pytest.mark.release
+def test_the_loser_waits_until_it_hears_of_the_root(cluster: Cluster) -> None:
+    gate = threading.Lock()
+    with socket.create_server(('127.0.0.1', 0)) as listener, ThreadPoolExecutor(2) as pool:
+        pool.submit(relay, listener, cluster.masters, gate)
+        storage = cluster.client(master_nodes='%s:%d' % listener.getsockname(), server_sync=False)
+        with closing(storage):
+            with gate:                  # the storage has the root before its invalidation arrives
+                ZODB.DB(cluster.client()).close()
+                opening = pool.submit(ZODB.DB, storage)
+                # A read conflict waits for invalidations too, but for two looks at most.
+                assert not wait([opening], timeout=2.5 * LOOK).done
+            assert count(opening.result(10)) == 1
 
 
 def test_many_open_it_at_once(cluster: Cluster) -> None:

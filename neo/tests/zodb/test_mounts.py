@@ -14,6 +14,7 @@ from ZODB.FileStorage import FileStorage
 from ZODB.MappingStorage import MappingStorage
 from ZODB.POSException import POSKeyError
 
+from ...client.exception import ClusterUnavailable
 from ...client.packing.mounts import is_in_memory
 from ..advice import advised
 from ..daemons import Cluster, wait_for
@@ -82,6 +83,18 @@ def test_a_database_joins_during_a_transaction(cluster: Cluster, tmp_path: Path,
             else:
                 storage.close()
             assert not collects(cluster)
+
+
+def test_no_transaction_begins_before_the_cluster_knows(cluster: Cluster, tmp_path: Path) -> None:
+    """Its commit to the other database could refer to an object that a pack then removes."""
+    with closing(ZODB.DB(cluster.client(server_sync=False))) as db:
+        manager = transaction.TransactionManager()
+        db.open(manager)
+        db.storage._access.core.wait_timeout = .1
+        cluster.master.kill()
+        manager.begin()
+        with mount(db, tmp_path), pytest.raises(ClusterUnavailable):
+            manager.begin()
 
 
 def test_a_reader_mounts_the_cluster_through_a_wrapper(cluster: Cluster, tmp_path: Path) -> None:
