@@ -12,7 +12,7 @@ from neo.master.last_backup import FAILURE_LIFETIME
 from neo.master.serving.commit.clock_watch import FOLLOWS, STAYS
 from neo.protocol import packets
 from neo.protocol.limits import EXPIRY_NOTICE
-from neo.protocol.types import Certificate, ClockGap, RestoredFrom
+from neo.protocol.types import Certificate, ClockGap, Imported, RestoredFrom
 
 from .conversation import Party
 from .timed import DAY, Timed
@@ -134,6 +134,14 @@ def test_a_step_that_a_tid_has_used_stays() -> None:
     last = site.serving.transactions.last_told
     site.next_term()
     assert site.write(oids=(0,)) > last
+
+
+def test_an_import_uses_no_step() -> None:
+    site = Site()
+    site.set_clock(HOUR, LASTING + 5)
+    site.write(imposed=(Imported(site.last + 1, (0,)),))
+    site.set_clock(0)
+    assert site.lead() == 0
 
 
 def test_a_step_that_dates_a_timeline_stays() -> None:

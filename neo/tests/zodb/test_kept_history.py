@@ -7,13 +7,17 @@ from contextlib import closing
 import pytest
 import ZODB
 from persistent.mapping import PersistentMapping
+from ZODB.Connection import TransactionMetaData
 from ZODB.serialize import referencesf
+from ZODB.utils import p64, z64
 
 from ...client.exception import RequestRefused
 from ...client.packing.pack import Packer
+from ...cluster.ids import tid_at
 from ...protocol.packets import AdoptPolicies, SetPolicy
 from ..advice import advised
 from ..daemons import Cluster, wait_for
+from ..former import PREVIOUS, Releases
 
 WEEK = 7 * 86400
 
@@ -71,6 +75,20 @@ def test_a_job_with_the_kept_time_works_after_a_restart(
     assert len(db.undoLog(0, 9)) == 3
 
 
+def test_the_client_leaves_the_tolerance_to_the_primary(cluster: Cluster) -> None:
+    storage = cluster.client()
+    committed = time.time() - WEEK + 100
+    tid = tid_at(committed)
+    transaction = TransactionMetaData()
+    storage.tpc_begin(transaction, p64(tid))
+    storage.restore(z64, p64(tid), b'data', '', None, transaction)
+    storage.tpc_vote(transaction)
+    storage.tpc_finish(transaction)
+    cluster.ask(SetPolicy('keep-history', WEEK))
+    storage.pack(committed + 1, referencesf, gc=False)
+    assert storage.internals.table().packed == tid
+
+
 def test_an_operator_has_chosen_to_keep_all(cluster: Cluster, db: ZODB.DB) -> None:
     cluster.ask(SetPolicy('keep-history', None))
     command = advised(refusal(db), 'days anyway, run `neoctl pack --days N`', N=0)
@@ -95,3 +113,16 @@ def test_the_policy_is_set_during_the_scan(cluster: Cluster, db: ZODB.DB) -> Non
     with pytest.raises(RequestRefused, match='days=7 '):
         packer.run(time.time(), referencesf, True, False, guarded=True)
     assert len(db.undoLog(0, 9)) == 3
+
+
+@pytest.mark.release
+def test_the_client_checks_for_a_primary_of_the_previous_release() -> None:
+    with Cluster(admin=True, spawn=Releases(PREVIOUS), mysql=()) as cluster:
+        cluster.wait_running()
+        cluster.ask(SetPolicy('keep-history', WEEK))
+        with closing(ZODB.DB(cluster.client())) as db:
+            for number in range(2):
+                with db.transaction() as connection:
+                    connection.root.number = number
+            assert 'days=7' in refusal(db)
+            db.pack(days=7)
