@@ -117,10 +117,13 @@ def test_the_charts_show_the_downtime_after_a_primary_froze(offset: int) -> None
     assert activity.now()['downtime'] == 0
     sim.freeze('M1')
     began = sim.world.now
-    sim.wait(sim.commit('C1', o0=1))
+    commit = sim.commit('C1', o0=1)
+    assert sim.run_for(10, lambda: has_new_primary(sim))
+    failover = sim.world.now - began
+    sim.wait(commit)                    # its client may need longer to find that primary
     stall = sim.world.now - began
     write(sim, 4 * INTERVAL)
-    assert 3 < stall - 2 < activity.now()['downtime'] < stall + INTERVAL
+    assert 3 < failover - 2 < activity.now()['downtime'] < failover + INTERVAL
     assert stall - .5 < activity.now()['commit_max'] < 2 * stall    # also if that commit failed
 
 
