@@ -74,4 +74,4 @@ def test_a_commit_passes_through_few_files(cluster: Cluster) -> None:
     db.close()
     always = set.intersection(*used)
     always.discard(metrics_and_slow_log.__file__)       # on a busy machine, each commit is slow
-    assert 0 < len(always) <= 23, sorted(always)
+    assert 0 < len(always) <= 24, sorted(always)

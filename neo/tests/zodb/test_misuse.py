@@ -130,7 +130,7 @@ def test_small_transactions_of_another_storage_are_copied_as_one(cluster, capsys
             return (OneObject(p64(tid), b'data %d' % tid) for tid in range(100, 200))
     storage = cluster.client()
     storage.copyTransactionsFrom(Past(), verbose=1)
-    assert capsys.readouterr().out == '%s\n' % TimeStamp(p64(199))
+    assert capsys.readouterr().out == '%s UTC\n' % TimeStamp(p64(199))
     found = [(u64(txn.tid), [record.data for record in txn]) for txn in storage.iterator()]
     assert found[-100:] == [(tid, [b'data %d' % tid]) for tid in range(100, 200)]
 
