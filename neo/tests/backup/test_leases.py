@@ -278,6 +278,7 @@ def wait_for_renewals(proxy: FaultyStore, count: int) -> None:
 
 @pytest.mark.long
 @pytest.mark.parametrize('kind', [SeaweedFS, MinIO, Garage])
+@pytest.mark.release
 def test_a_lone_writer_renews_without_listings_until_an_expiry_rings(kind: type[S3Server]) -> None:
     bucket = new_prefix(running(kind))
     with FaultyStore(bucket.endpoint) as proxy, ThreadPoolExecutor() as pool:

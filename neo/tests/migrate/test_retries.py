@@ -183,7 +183,7 @@ def test_following_outlasts_a_full_disk(store: Store, arguments: list[str],
     assert done.returncode == 0 and 'has all 3 transactions' in done.stdout, done.stderr
 
 
-@pytest.mark.long
+@pytest.mark.release
 def test_following_outlasts_an_outage(store: Store, arguments: list[str]) -> None:
     upload(store, 1)
     process = Command('neomigrate', '--follow', *arguments)

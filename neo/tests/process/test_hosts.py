@@ -40,6 +40,7 @@ def test_one_of_three_is_cut_off(tmp_path):
         life.end()
 
 
+@pytest.mark.release
 def test_two_halves(tmp_path):
     """The half with the primary continues; the other one says which nodes it waits for."""
     preset = replace(PRESETS['hosts'], shape={'masters': 2, 'storages': 2, 'replicas': 1})

@@ -169,6 +169,7 @@ def test_in_a_directory(tmp_path: Path) -> None:
     assert found == {state: answers for state, (answers, _) in TABLE.items()}
 
 
+@pytest.mark.release
 def test_in_a_bucket(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     aws = tmp_path / 'aws.conf'
     aws.write_text('%sendpoint_url = %s\n' % (ADMINISTRATOR.profile('profile neobackup'),

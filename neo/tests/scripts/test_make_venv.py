@@ -28,7 +28,7 @@ def test_a_folder_with_other_files_is_kept(tmp_path: Path) -> None:
     assert (tmp_path / 'Data.fs').exists()
 
 
-@pytest.mark.long
+@pytest.mark.release
 def test_an_activated_environment_without_pip_is_replaced(tmp_path: Path) -> None:
     """`uv venv` makes such environments."""
     folder = tmp_path / 'venv'

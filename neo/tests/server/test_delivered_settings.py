@@ -138,6 +138,7 @@ def test_a_staging_copy_on_2_8_needs_the_variable(new_server: NewServer, tmp_pat
     ('one', 'two', 'a different key'),
     pytest.param(None, 'one', 'is not encrypted', marks=pytest.mark.release),
     pytest.param('one', None, 'is encrypted', marks=pytest.mark.release)])
+@pytest.mark.release
 def test_a_changed_key_is_named(new_server: NewServer, backup: Path, tmp_path: Path,
                                 before: str | None, after: str | None, cause: str) -> None:
     server = new_server('volume', BACKUP=backup,

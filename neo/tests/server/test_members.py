@@ -77,8 +77,7 @@ def kept(server: Server) -> list[Path]:
 
 
 # -- formation ------------------------------------------------------------------------------------
-def test_three_empty_servers_form_a_site_with_two_copies(new_server: NewServer,
-                                                         backup: Path) -> None:
+def test_three_empty_servers_form_a_redundant_site(new_server: NewServer, backup: Path) -> None:
     trio = site(new_server, backup)
     trio.wait_redundant()
     trio.servers[1].wait_status('OK')

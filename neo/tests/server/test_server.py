@@ -20,6 +20,7 @@ from ..full_disk import SmallDisk
 from ..needs import need_program, need_root
 
 
+@pytest.mark.release
 def test_the_nodes_and_the_commands_inside_do_without_the_advertised_name(new_server, backup,
                                                                           tmp_path):
     (tmp_path / 'secret').write_text('0123456789abcdef\n')
@@ -101,6 +102,7 @@ def is_alive(pid):
         return False
 
 
+@pytest.mark.release
 def test_outside_a_container_it_prints_how_to_reach_it(new_server):
     server = new_server('volume', CONTAINER=None, CLUSTER='second')
     server.wrapper = ['env', '-u', 'NEO_DIR', '-u', 'NEO_CLUSTER']

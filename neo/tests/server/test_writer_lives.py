@@ -11,7 +11,7 @@ MORE = int(os.environ.get('NEO_WRITER_SEEDS', 1000))
 
 
 @pytest.mark.parametrize('seeds', [range(100), pytest.param(range(100, MORE),
-                                                            marks=pytest.mark.long)])
+                                                            marks=pytest.mark.release)])
 def test_each_cluster_does_what_the_table_says(seeds):
     met = set()
     for seed in seeds:

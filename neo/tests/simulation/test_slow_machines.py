@@ -293,6 +293,7 @@ def test_short_stalls_that_keep_returning_are_named_lastingly_and_bypassed() -> 
 
 
 # -- the primary --------------------------------------------------------------------------------
+@pytest.mark.release
 def test_a_primary_that_swaps_hands_over_and_is_still_named() -> None:
     site = Site().start()
     site.sickness.stutter('M1')

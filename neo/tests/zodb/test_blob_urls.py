@@ -35,6 +35,7 @@ def cluster() -> Iterator[Cluster]:
 
 
 @pytest.mark.parametrize('kind', STORES)
+@pytest.mark.release
 def test_a_store_sends_an_attachment(cluster: Cluster, kind: Any) -> None:
     use_bucket(cluster, new_prefix(running(kind)))
     storage = cluster.client()

@@ -184,6 +184,7 @@ def test_a_stalled_request_is_repeated(cluster: Cluster, store: FaultyStore) -> 
 
 
 @pytest.mark.parametrize('blobs, hold', [(1, Hold), (4, Hold), (4, faults.HoldBody)])
+@pytest.mark.release
 def test_a_silent_store_keeps_one_thread(cluster: Cluster, store: FaultyStore, blobs: int,
                                          hold: type[Hold]) -> None:
     contents = {str(number): content() for number in range(blobs)}
