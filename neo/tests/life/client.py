@@ -127,8 +127,9 @@ def main() -> None:
     masters, cluster, client, pause, relinks = sys.argv[1:]
     signals = []
     signal.signal(signal.SIGTERM, lambda number, _: signals.append(number))
-    site: Any = SimpleNamespace(db=ZODB.DB(Storage(masters, cluster)), upstream=None, head=None,
-                                oids=set())
+    # The other participant of its transactions only notes their tids.
+    storage = Storage(masters, cluster, retry_after_vote=True)
+    site: Any = SimpleNamespace(db=ZODB.DB(storage), upstream=None, head=None, oids=set())
     rnd = Random(client)
     cut: list[int] = []
     # A pack may delete what is about to be linked again, and may outlive a snapshot.

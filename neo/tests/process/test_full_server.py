@@ -44,7 +44,7 @@ def test_the_last_copy_refuses_stores_and_serves_reads_and_packs(small: Any) -> 
                 change(last + 1)
                 last += 1
         assert last and read() == DATA + b'%d' % last
-        wait_for(lambda: re.search('trouble .*disk full: writes to partitions that have no other'
+        wait_for(lambda: re.search('trouble .*disk full: writes to partitions that need this'
                                    ' copy are refused', summary(cluster)), 'it is reported',
                  interval=.1)
 
