@@ -7,8 +7,8 @@ services:
       RELSTORAGE_DSN: "dbname='plone' user='plone' host='db' password='plone'"
       RELSTORAGE_READ_ONLY: "on"
       NEO_MASTERS: ${COMPOSE_PROJECT_NAME}_neo
-      NEO_SECRET_FILE: /run/secrets/neo
-    secrets: [neo]
+      NEO_SECRET_FILE: /run/secrets/neo-client
+    secrets: [neo-client]
     restart: always
   db:
     image: postgres:17
@@ -29,6 +29,7 @@ services:
     restart: always
 secrets:
   neo: {file: "/etc/neo-secrets/${COMPOSE_PROJECT_NAME}"}
+  neo-client: {file: "/etc/neo-secrets/${COMPOSE_PROJECT_NAME}_neo-client"}
 volumes:
   vol-site-data: {}
   neo: {}

@@ -8,8 +8,8 @@ services:
       RELSTORAGE_DSN: "dbname='plone' user='plone' host='db' password='plone'"
       RELSTORAGE_READ_ONLY: "on"
       NEO_MASTERS: ${STACK_NAME:?}_neo
-      NEO_SECRET_FILE: /run/secrets/neo
-    secrets: [neo]
+      NEO_SECRET_FILE: /run/secrets/neo-client
+    secrets: [neo-client]
     networks: [nw-public, nw-internal]
     deploy:
       replicas: 2
@@ -33,6 +33,7 @@ services:
     deploy: {placement: {constraints: [node.hostname == NODE]}}
 secrets:
   neo: {external: true, name: "${STACK_NAME}_neo"}
+  neo-client: {external: true, name: "${STACK_NAME}_neo-client"}
 volumes:
   vol-site-data: {}
   neo: {}

@@ -1,5 +1,8 @@
 # A site's whole database as one service, for Swarm or Compose.  docs/replace-relstorage.md explains
-# it.  Applications need NEO_MASTERS=neo, and the same secret.
+# it.  Applications need NEO_MASTERS=neo, and the secret `neo-client`.  Make the secrets with:
+#
+#   printf '%s: %s\n' node $(openssl rand -hex 32) client $(openssl rand -hex 32) > neo.secret
+#   grep ^client: neo.secret > neo-client.secret
 services:
   neo:
     image: neo
@@ -22,6 +25,8 @@ services:
 secrets:
   neo:
     file: ./neo.secret
+  neo-client:
+    file: ./neo-client.secret
 
 volumes:
   neo:

@@ -1,5 +1,5 @@
 # A site's database as three servers under Swarm, of which any one may fail.  docs/containers.md
-# explains it.  Applications need the same NEO_MASTERS, the secret `neo`, and `nw-internal`.
+# explains it.  Applications need the same NEO_MASTERS, the secret `neo-client`, and `nw-internal`.
 #
 # A deploy restarts every service that it changes, all at once.  To keep the site up, change one
 # service at a time.  That is why each names its own image.
@@ -39,6 +39,7 @@ services:
 
 secrets:
   neo: {external: true, name: "${STACK_NAME}_neo"}
+  neo-client: {external: true, name: "${STACK_NAME}_neo-client"}
   backup-key: {external: true, name: "${STACK_NAME}_backup-key"}
   backup-aws: {external: true, name: "${STACK_NAME}_backup-aws"}
 

@@ -120,6 +120,9 @@ class Admin(Node):
             self.send(self.primary, ProtectionTold(
                 self.protection, joined(self.problems), self.problems))
 
+    def table_for(self, peer):
+        return self.table
+
     def follows(self, peer):
         return peer is self.primary and self.phase == ClusterState.RUNNING
 

@@ -112,7 +112,7 @@
     </key>
     <key name="secret-file" datatype=".config.path">
       <description>
-        File with the cluster's shared secret, if it uses one instead of TLS.  Default: none.
+        File with the cluster's shared secret, if it uses one instead of certificates.  Default: none.
       </description>
     </key>
     <key name="other-ca" datatype=".config.path">

@@ -111,7 +111,7 @@ def check_has_site(storage: Storage, environment: Mapping[str, str]) -> None:
 def with_variables(refusal: str, cluster: str) -> str:
     """Add the variables that may have caused the cluster's refusal."""
     if 'secret' in refusal:
-        return refusal + '. Check NEO_SECRET_FILE: both sides need the same secret'
+        return refusal + '. Check NEO_SECRET_FILE: the server\'s file needs the same line'
     if is_quoted(cluster):
         return refusal + '. NEO_CLUSTER has quotes, which count as part of the name: remove them'
     return refusal

@@ -17,11 +17,11 @@ from ..local import control
 from ..own_version import __version__
 from ..runtime.network.host_addresses import LOOPBACK as LOOPBACK
 from ..runtime.network.host_addresses import reach_directly
-from ..runtime.security.protection import ProtectionError, protection
+from ..runtime.security.protection import ProtectionError, protection, unused_by_callers
 from ..variables import is_quoted, value_of
 from . import option_sources as sources
 from .conf_syntax import DEFAULT, OtherHosts, UsageError
-from .option_sources import CREDENTIALS, TLS, Layer, Setting, Settings
+from .option_sources import CREDENTIALS, SECRET, TLS, Layer, Setting, Settings
 from .option_values import admin_addresses, cluster_name, path
 from .options import ADMIN, BIND, KEYS, MASTER, tls_options
 
@@ -42,7 +42,7 @@ def connection_settings(given: Namespace, where: str, own: Layer, *more: str) ->
     """Return the settings of `cluster`, the credentials and `where`, which is a key of ADDRESSES,
     and of `more` keys.  `own` is what the command line sets."""
     settings = Settings(sources.host_of(given.hostname), own)
-    keys = ['cluster', where, *CREDENTIALS, *['advertise'] * (where == 'admin'), *more]
+    keys = ['cluster', where, *CREDENTIALS, 'tls', *['advertise'] * (where == 'admin'), *more]
 
     def read(file: str) -> Layer:
         try:
@@ -54,11 +54,12 @@ def connection_settings(given: Namespace, where: str, own: Layer, *more: str) ->
         found.setdefault('admin', found.get('bind') or Setting(BIND[ADMIN], 'default', ''))
         _use_own_certificates(file, found)
         _reach_own_nodes(file, found)
-        return {key: found[key] for key in keys if key in found}
+        return _for_callers({key: found[key] for key in keys if key in found})
 
     if given.file is not None:
         settings.add_compatible(read(given.file))
-    _add_if_meant(settings, sources.environment(keys, settings.host.text), where, ENVIRONMENT)
+    variables = sources.environment(keys, settings.host.text)
+    _add_if_meant(settings, _for_callers(variables), where, ENVIRONMENT)
     sources.check_quotes(*sources.SERVER_VARIABLES)
     file = value_of('NEO_CTL_FILE') or control.default_conf() or CTL_FILE
     if given.file is None and file != os.devnull and (os.path.lexists(file) or file != CTL_FILE):
@@ -74,6 +75,15 @@ def connection_settings(given: Namespace, where: str, own: Layer, *more: str) ->
     elif given.file is None and given.section is not None and where == 'masters':
         raise UsageError('--section needs a configuration file: specify it with -f')
     return settings
+
+
+def _for_callers(layer: Layer) -> Layer:
+    """A node that has both certificates and a secret connects with one kind.  Keep only that."""
+    stage = layer.pop('tls', None)
+    if stage is None or SECRET not in layer or 'ca' not in layer:
+        return layer
+    unused = unused_by_callers(stage.text)
+    return {key: setting for key, setting in layer.items() if key.replace('-', '_') not in unused}
 
 
 def _use_own_certificates(file: str, found: Layer) -> None:

@@ -69,8 +69,8 @@ def tls_options(holder):
                default='no TLS'),
         Option('cert', None, path, 'TLS certificate of ' + holder, 'FILE'),
         Option('key', None, path, 'private key of that certificate', 'FILE'),
-        Option('secret-file', None, path, 'shared secret of all nodes and clients, instead of TLS',
-               'FILE')]
+        Option('secret-file', None, path, 'shared secret that authenticates and encrypts, instead of'
+               ' certificates', 'FILE')]
 
 
 OPTIONS = [
@@ -94,8 +94,8 @@ OPTIONS = [
     Option('log-format', None, choice(TEXT, JSON), 'plain text, or one JSON object per line',
            '%s|%s' % (TEXT, JSON), default=TEXT),
     *tls_options('this node'),
-    Option('tls', None, choice(*STAGES), 'stage of enabling TLS on a running cluster: also `accept`'
-           ' TLS, also `connect` with TLS, or allow `only` TLS',
+    Option('tls', None, choice(*STAGES), 'stage of a running cluster\'s change to or from'
+           ' certificates: also `accept` them, also `connect` with them, or allow `only` them',
            'accept|connect|only', default=ONLY),
     Option('insecure', None, boolean, 'run without TLS or a secret, although other machines can'
            ' connect'),
@@ -177,7 +177,7 @@ OPTIONS = [
            'FILE', [ADMIN]),
     Option('upstream-key', None, path, 'private key for --upstream-cert', 'FILE', [ADMIN]),
     Option('upstream-secret-file', None, path, 'shared secret of the upstream cluster, if it uses'
-           ' one instead of TLS', 'FILE',
+           ' one instead of certificates', 'FILE',
            [ADMIN]),
     Option('rescue-dir', None, path, 'directory in which to save transactions that the upstream'
            ' cluster lacks, before this cluster removes them to become a standby',

@@ -66,18 +66,12 @@ def identify(master: Any, peer: Peer, packet: Identify, request_id: int) -> None
 def _check_release(master: Any, peer: Peer, packet: Identify) -> None:
     if packet.kind == CLIENT and packet.name.startswith(FOLLOWER):
         return      # its site must learn of a takeover; it cannot copy, because Sync is refused
-    if is_too_old(peer, _last_table(master)):
+    if is_too_old(peer, master.table_for(peer)):
         # The awaited data may bring a lower version, and this refusal would be final.
         if packet.kind == CLIENT and _why_kept_out(master, packet):
             return
         master.warn_of(peer, 'refused NEO %s, because the cluster is finalized' % PREVIOUS)
         raise Refused(ErrorCode.VERSION, TOO_OLD)
-
-
-def _last_table(master: Any) -> Any:
-    """Of a master that follows, `tables` has what it knew before that."""
-    return max(filter(None, (master.tables.newest, master.state.table)),
-               key=lambda table: (table.term, table.ptid), default=None)
 
 
 def _identify_storage(master: Any, peer: Peer, packet: Identify, request_id: int) -> None:

@@ -102,8 +102,7 @@ class Announcements:
         """Of a node that says nothing of it: as it has connected."""
         if peer.role is None:
             return Protection.UNKNOWN
-        return (Protection.SECRET if self._node.protection == Protection.SECRET
-                else Protection.TLS)
+        return Protection.SECRET if peer.certificate is None else Protection.TLS
 
     def _master_info(self, id: str) -> NodeInfo:
         node = self._node

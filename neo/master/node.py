@@ -327,6 +327,11 @@ class Master(MasterWithServing):
         heard = {id for id, peer in self.members.reached().items() if not peer.silent} | {self.id}
         return not agree(heard, half(voters))
 
+    def table_for(self, peer):
+        """Of a master that follows, `tables` has what it knew before that."""
+        return max(filter(None, (self.tables.newest, self.state.table)),
+                   key=lambda table: (table.term, table.ptid), default=None)
+
     def patience(self, peer):
         if peer.kind == NodeKind.MASTER:
             return limits.MASTER_TIMEOUT

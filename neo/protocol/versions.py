@@ -4,7 +4,7 @@ from struct import Struct
 from .errors import ObsoletePeer, ProtocolError, VersionMismatch
 
 MAGIC = b'NEO\x8a'                              # not text, and not the start of a TLS record
-HELLO = b'NEO\x8b'  # sent by a peer with a secret: neo/runtime/security/secret.py
+HELLO = b'NEO\x8b'  # sent by a peer with a secret: neo/runtime/security/greeting.py
 READ = b'NEO\x8c'   # sent first, before any handshake, on a read connection over TCP
 # The protocol version of each release.  Packets and fields say `since` which one they exist.
 NEO_2_9, NEO_3_0 = 10, 11

@@ -85,7 +85,7 @@ OPTIONS = [
     Option('keep', None, retention, 'retention period of the backup, in hours, days or weeks, such'
            ' as `26h`, `90d` or `8w`', 'TIME', default=KEEP),
     Option('encryption-key', None, path, 'key of the backup; a bucket needs one', 'FILE'),
-    *_shared('ca', 'cert', 'key', 'secret-file', 'insecure', 'log-format', 'verbose'),
+    *_shared('ca', 'cert', 'key', 'secret-file', 'tls', 'insecure', 'log-format', 'verbose'),
     Option('http', None, address, 'address of the status page and the metrics', 'HOST[:PORT]',
            default='127.0.0.1')]
 KEYS = [option.key for option in OPTIONS]
@@ -106,7 +106,7 @@ class Settings:
     host: str                   # by which others reach the nodes
     masters: tuple[Address, ...]
     http: Address
-    credentials: dict[str, str]         # files, by key
+    credentials: dict[str, str]         # files, and the stage of `tls`, by key
     is_insecure: bool
     backup: Backup | None
     keep_history: str | None
@@ -248,6 +248,8 @@ def _complete(values: dict[str, Any]) -> Settings:
     bind, host = _addresses(values['bind'], values['advertise'])
     http = parse(values['http'] or '127.0.0.1', bind[1] + TO_PAGE)
     credentials = {key: os.path.abspath(values[key]) for key in sources.CREDENTIALS if values[key]}
+    if values['tls']:
+        credentials['tls'] = values['tls']
     return Settings(directory, values['cluster'] or USUAL_CLUSTER, bind, host,
                     _masters(values['masters'], (host, bind[1])), http, credentials,
                     bool(values['insecure']), _backup(values, directory), values['keep-history'],

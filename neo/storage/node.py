@@ -220,6 +220,9 @@ class Storage(activity.Measured, serve_pruning.Pruned, digests.Checked, Queried,
         else:
             super().drop(peer, reason)
 
+    def table_for(self, peer):
+        return self.state.table
+
     def follows(self, peer):
         return peer is self.master
 

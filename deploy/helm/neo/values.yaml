@@ -8,7 +8,8 @@ replicas: 1
 image: ""
 imagePullSecrets: []
 
-# An existing Secret whose key `secret` admits applications and the other pods.
+# An existing Secret whose key `secret` has the lines `node: …` and `client: …`.  Applications get
+# only the second line, in a Secret of this name with the suffix `-client`.
 secret: neo
 
 backup:

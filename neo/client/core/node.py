@@ -222,6 +222,11 @@ class ClientNode(Node):
             NodeKind.CLIENT, self.id, self.identity, self.cluster, self.cluster_id, self.history,
             self.term, self.name, None, self.now, '', storage)
 
+    def table_for(self, peer):
+        if self.sites is not None and peer.kind == NodeKind.MASTER:
+            return None                 # it may belong to the other site
+        return self.table if self.table_of == self.cluster_id else None
+
     def patience(self, peer):
         if type(peer.data) is Watch:
             return limits.MASTER_TIMEOUT

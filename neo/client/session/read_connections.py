@@ -263,6 +263,8 @@ class ReadConnections(Connections):
         fault = why_not_be(connection.role, NodeKind.STORAGE)
         if fault or (answer.id, answer.cluster_id, answer.term, answer.session) != expected:
             raise ProtocolError(fault or 'another node answers at its address')
+        if connection.has_old_handshake and not pool.peer.has_old_handshake:
+            raise ProtocolError('a node of NEO 2.9 answers at its address')
 
     # -- failures ---------------------------------------------------------------------------
     def _back_off(self, pool: Pool, error: BaseException) -> None:

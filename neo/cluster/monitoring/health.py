@@ -8,6 +8,7 @@ from ...protocol.packets import DescribeCluster
 from ...protocol.types import (ClusterState, NodeInfo, NodeKind, NodeState, Problem, Reach, Rebuild,
                                Severity)
 from ..formatting import rows_text
+from ..table.cluster_version import PREVIOUS, is_finalized
 from ..table.floor import copies_needed
 from ..table.incomplete import ACCEPT
 from ..table.partition_table import PartitionTable
@@ -55,6 +56,12 @@ def check(description: DescribeCluster.Answer) -> tuple[int, str]:
                                                ids and '; in maintenance: ' + ids)
     is_critical = any(problem.severity == CRITICAL for problem in wrong)
     return (CRITICAL if is_critical else WARNING), '; '.join([text for _, text in _lines(wrong)])
+
+
+def _allows_old_handshake_in_vain(description: DescribeCluster.Answer) -> bool:
+    protection, _ = security(description)
+    table = description.table
+    return protection is Security.SECRET and table is not None and not is_finalized(table)
 
 
 def is_stalled(description: DescribeCluster.Answer) -> bool:
@@ -187,6 +194,9 @@ def _general_problems(description: DescribeCluster.Answer,
         wrong.append(('security', 'anyone who can reach the cluster can read and change all data'))
     elif protection is Security.CHANGING:
         wrong.append(('security', 'peers without a certificate can still connect'))
+    elif _allows_old_handshake_in_vain(description):
+        wrong.append(('security', 'NEO %s may still connect without encryption, although it no'
+                      ' longer runs here' % PREVIOUS))
     return wrong
 
 
@@ -296,6 +306,9 @@ def advice(description: DescribeCluster.Answer) -> list[str]:
     protection, step = security(description)
     if protection is Security.CHANGING:
         result.append('To continue the change to TLS: %s.' % step)
+    if _allows_old_handshake_in_vain(description):
+        result.append('Once you need no downgrade, run `neoctl finalize`: the cluster then requires'
+                      ' encryption.')
     if is_restoring(description):
         result.append('If `neobackup --restore` or `neomigrate` is no longer running, repeat it.'
                       ' The same goes for `neoctl restore --in-place`. To abandon the restore, run'

@@ -9,7 +9,7 @@ from ...protocol.packets import DescribeCluster
 from ...protocol.types import (MAX_TIME, NO_BUCKETS, CellState, ClusterState, NodeInfo, NodeKind,
                                NodeState, Policies, PolicyStatus, Protection, Site, SiteStatus,
                                Table)
-from ...protocol.versions import OLDEST, PRESENT, RELEASE_NAMES
+from ...protocol.versions import NEO_2_9, OLDEST, PRESENT, RELEASE_NAMES
 from ..addresses import readable
 from ..balancing import balance, topology
 from ..durations import period_text
@@ -39,7 +39,8 @@ class Security(Enum):
     """How the cluster is protected.  The values are the text of the summary."""
     NONE = 'none: anyone who can reach the cluster can read and change all data'
     CHANGING = 'changing to TLS'
-    SECRET = 'a shared secret'
+    SECRET = 'TLS with a shared secret'
+    OLD_HANDSHAKE = 'a shared secret, which does not encrypt the connections of NEO 2.9'
     TLS = 'TLS'
 
 
@@ -392,16 +393,22 @@ def security(description: DescribeCluster.Answer) -> tuple[Security | None, str]
     if by_kind.keys() == {Protection.TLS}:
         return Security.TLS, ''
     if by_kind.keys() == {Protection.SECRET}:
+        if any(entry.version == NEO_2_9 for entry in description.protocols):
+            return Security.OLD_HANDSHAKE, ''
         return Security.SECRET, ''
-    plain = [id for kind in (Protection.OPEN, Protection.TRUSTED) for id in by_kind.get(kind, ())]
+    uncertified = [id for kind in (Protection.OPEN, Protection.TRUSTED, Protection.SECRET)
+                   for id in by_kind.get(kind, ())]
     if by_kind.keys() <= {Protection.OPEN, Protection.TRUSTED}:
         return Security.NONE, ''
     accept, connect = by_kind.get(Protection.ACCEPTS, ()), by_kind.get(Protection.CONNECTS, ())
-    without = [info.id for info in running if not info.protection]
+    without = [info.id for info in running
+               if not info.protection or info.protection == Protection.SECRET]
     names = {info.id: '%s (%s)' % (info.id, info.name) if info.name else info.id
              for info in running}
-    for ids, wanted in ((plain, 'set `tls = accept` on %s'), (accept, 'set `tls = connect` on %s'),
-                        (without, 'give certificates to %s'), (connect, 'remove `tls` on %s')):
+    for ids, wanted in ((uncertified, 'set `tls = accept` on %s'),
+                        (accept, 'set `tls = connect` on %s'),
+                        (without, 'give certificates to %s'),
+                        (connect, 'remove `tls` and any `secret-file` on %s')):
         if ids:
             return Security.CHANGING, wanted % ', '.join(
                 [names[id] for id in sorted(ids, key=node_order)])

@@ -30,7 +30,8 @@ both sides are there, and speak otherwise: no packets, or with other certificate
 Speaks = _slots('Speaks', 'connection', 'version', doc="""The other side speaks an earlier version
 of the protocol than this one: told before its first packet.""")
 Certified = _slots('Certified', 'connection', 'role', 'certificate', 'certificate_id',
-                   optional=['certificate', 'certificate_id'],
+                   'has_old_handshake',
+                   optional=['certificate', 'certificate_id', 'has_old_handshake'],
                    doc="""The other side has shown a Certificate, or a secret, with this role
 (neo/cluster/nodes/roles.py): told before its first packet.""")
 Progress = _slots('Progress', 'connection', doc="""Bytes have come, or gone where some had to wait,

@@ -22,6 +22,7 @@ from ...protocol.errors import ProtocolError
 from ...protocol.packets import (ClusterStateChanged, DescribeMaster, Error, Identify, MastersKnown,
                                  Ping, MasterListKnown)
 from ...protocol.types import ErrorCode, NodeKind, Problem, Protection
+from ..table.cluster_version import TOO_OLD, Versioned, is_finalized
 from . import events, liveness, roles
 from .context import Context
 from .log_throttle import Complaints
@@ -164,6 +165,7 @@ class Node:
             if peer is not None:
                 peer.role, peer.certificate = event.role, event.certificate
                 peer.certificate_id = event.certificate_id
+                peer.has_old_handshake = bool(event.has_old_handshake)
                 fault = roles.why_not_be(event.role, peer.kind) if peer.outgoing else None
                 if fault is not None:
                     self.drop(peer, fault)
@@ -258,6 +260,10 @@ class Node:
         for peer in revoked:
             if not self.follows(peer):
                 self.drop(peer, 'its certificate is revoked')
+
+    def table_for(self, peer: Peer) -> Versioned | None:
+        """Return the newest table that this node has of the peer's cluster, if any."""
+        return None
 
     def follows(self, peer):
         """Return whether this peer is this node's primary."""
@@ -402,6 +408,8 @@ class Node:
         peer.heard = self.now
         if peer.pinged:
             liveness.heard(self, peer)
+        if peer.has_old_handshake and self._refuse_old_handshake(peer, packet, request_id):
+            return
         try:
             if packet.is_answer or (type(packet) is Error and request_id):
                 self._received_answer(peer, packet, request_id)
@@ -414,6 +422,17 @@ class Node:
                 self.drop(peer, str(refusal))
         except ProtocolError as error:
             self.drop(peer, str(error))
+
+    def _refuse_old_handshake(self, peer: Peer, packet: Any, request_id: int) -> bool:
+        """Close the peer if the upgrade is finalized, and return whether it is.  The version that
+        the peer claims does not count, because anyone on the way can change it."""
+        table = self.table_for(peer)
+        if table is None or not is_finalized(table):
+            return False
+        if type(packet) is Identify:    # only this answer makes an application give up and say why
+            self.send(peer, Error(ErrorCode.VERSION, TOO_OLD), request_id)
+        self.drop(peer, TOO_OLD)
+        return True
 
     def _received_request(self, peer, packet, request_id):
         kind = type(packet)

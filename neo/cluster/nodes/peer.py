@@ -10,7 +10,7 @@ class Peer:
     __slots__ = ('connection', 'address', 'outgoing', 'kind', 'id', 'identified', 'introduced',
                  'since', 'heard', 'pinged', 'silent', 'requests', 'last_request', 'unanswered',
                  'data', 'version', 'role', 'certificate', 'certificate_id', 'trust', 'mismatch',
-                 'local')
+                 'local', 'has_old_handshake')
 
     def __init__(self, connection: int, address: Any, outgoing: bool, now: float) -> None:
         self.connection = connection
@@ -32,6 +32,7 @@ class Peer:
         self.role: Any = None       # of its certificate or secret; None: it has none
         self.certificate: Any = None        # its Certificate, with TLS
         self.certificate_id: bytes | None = None        # as revocation lists name it
+        self.has_old_handshake = False      # NEO 2.9 with a secret, so nothing is encrypted
         self.trust: Any = None      # the Trust that it has reported to this master
         self.mismatch: Any = None   # see events.Closed
         self.local = False          # an outgoing connection that stays on this machine

@@ -226,7 +226,7 @@ class Connection(Stream):
             self.decoder.feed(data)
         return alone
 
-    def resume(self, greeting):
+    def resume(self):
         """Continue a connection on which another process has sent this side's first bytes."""
         self.output.clear()
         self.queued = 0

@@ -143,5 +143,5 @@ class ReaderLoop(Loop):
         connection = self.add(partial(self.connection, socket=passed))
         connection.per_turn = limits.READS_PER_TURN
         if greeting:
-            connection.resume(greeting)
+            connection.resume()
         return connection.opened()

@@ -1,12 +1,41 @@
 """How the connections of a process are protected: by certificates, by a secret, or not at all."""
 from collections.abc import Callable
+from functools import partial
 from typing import Any
 
 from .secret import SecretError, Secrets
-from .tls import ONLY, CertificateError, Certificates
+from .tls import ACCEPT, CONNECT, ONLY, CertificateError, Certificates
 
 Protection = Certificates | Secrets | None
 ProtectionError = CertificateError, SecretError
+
+
+class CertificatesAndSecrets(Certificates):
+    """The protection of a node while its cluster changes from one to the other.  It accepts both,
+    and never a peer that has neither.  The `stage` decides with which it connects."""
+
+    def __init__(self, ca: str, cert: str, key: str, secrets: Secrets, stage: str) -> None:
+        super().__init__(ca, cert, key)
+        self._secrets = secrets
+        self._connects_with_secret = stage == ACCEPT
+
+    def session(self, host: str | None,
+                log: Callable[[int, str], None] = lambda level, message: None) -> Any:
+        if host is None:
+            return self._secrets.session(None, log, partial(super().session, None, log))
+        if self._connects_with_secret:
+            return self._secrets.session(host, log)
+        return super().session(host, log)
+
+
+def unused_by_callers(stage: str | None) -> tuple[str, ...]:
+    """Return the arguments of `protection` that a node in this stage uses only for listening.  Its
+    workers and the commands that read its settings must leave them out."""
+    if stage == ACCEPT:
+        return 'ca', 'cert', 'key'
+    if stage == CONNECT:
+        return 'secret_file',
+    return ()
 
 
 def protection_at(given: Protection | Callable[[Any], Protection], address: Any) -> Protection:
@@ -18,13 +47,17 @@ def protection_at(given: Protection | Callable[[Any], Protection], address: Any)
 def protection(ca: str | None = None, cert: str | None = None, key: str | None = None,
                secret_file: str | None = None, stage: str = ONLY) -> Protection:
     """Load the given files.  Raise CertificateError or SecretError if they are unusable."""
-    if secret_file:
-        if ca or cert or key:
-            raise SecretError('TLS and a shared secret cannot be combined: give either ca, cert and'
-                              ' key, or secret-file')
+    has_certificates = bool(ca or cert or key)
+    if secret_file and not has_certificates:
         return Secrets(secret_file)
-    if not (ca or cert or key or stage != ONLY):
+    if secret_file and stage == ONLY:
+        raise SecretError('certificates and a shared secret cannot be combined: give either ca,'
+                          ' cert and key, or secret-file. Only a node with `tls = accept` or'
+                          ' `tls = connect` takes both')
+    if not has_certificates and stage == ONLY:
         return None
     if not (ca and cert and key):
         raise CertificateError('TLS needs all three of ca, cert and key')
+    if secret_file:
+        return CertificatesAndSecrets(ca, cert, key, Secrets(secret_file), stage)
     return Certificates(ca, cert, key, stage)

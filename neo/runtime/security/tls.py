@@ -1,7 +1,8 @@
 """TLS between nodes (docs/security.md).
 
 Both sides present a certificate signed by the cluster's CA, and the connecting side verifies the
-host.  OpenSSL works on memory buffers; the connection manages the socket and decides when to send.
+host; psk.py uses a secret instead.  OpenSSL works on memory buffers; the connection manages the
+socket and decides when to send.
 """
 import logging
 import os
@@ -39,6 +40,15 @@ class CertificateError(Exception):
 
 class KeyMismatch(CertificateError):
     """The key belongs to another certificate."""
+
+
+def new_context(protocol: Any) -> ssl.SSLContext:
+    context = ssl.SSLContext(protocol)
+    context.minimum_version = ssl.TLSVersion.TLSv1_3
+    context.verify_mode = ssl.CERT_REQUIRED
+    if protocol == SERVER:
+        context.num_tickets = 0         # a ticket would outlive a revoked certificate or secret
+    return context
 
 
 class Certificates:
@@ -92,12 +102,8 @@ class Certificates:
 
     def _context(self, protocol: Any) -> ssl.SSLContext:
         ca, cert, key = self._files
-        context = ssl.SSLContext(protocol)
-        context.minimum_version = ssl.TLSVersion.TLSv1_3
-        context.verify_mode = ssl.CERT_REQUIRED
+        context = new_context(protocol)
         context.hostname_checks_common_name = False     # it is the name of a node or client
-        if protocol == SERVER:
-            context.num_tickets = 0     # sessions are not resumed
         try:
             context.load_verify_locations(ca)
             if _lacks_an_issuer(context):
@@ -195,6 +201,8 @@ class Session:
     """The TLS state of one connection: it seals outgoing data and opens incoming data.  With
     `takes_plain`, it falls back to plaintext if the peer does not use TLS."""
 
+    is_encrypted = True                 # once it has a `role`
+
     def __init__(self, context: ssl.SSLContext, host: str | None,
                  takes_plain: bool = False) -> None:
         self._takes_plain, self._plain = takes_plain, False
@@ -259,27 +267,32 @@ class Session:
                 break                   # the usual case; waiting for the exception would be slower
         return b''.join(parts), self._outgoing.read() if self._outgoing.pending else b''
 
-    def resume(self, greeting: bytes) -> None:
-        """Do nothing: a TLS server does not speak first."""
-
     def _shake_hands(self) -> None:
         try:
             self._tls.do_handshake()
         except ssl.SSLWantReadError:
             return
         except ssl.SSLError as error:
-            self.fault = reason(error)
+            self.fault = self._why_failed(error)
             return
+        self._identify_peer()
+        if self.fault is not None:
+            return
+        early, self._early = self._early or [], None
+        for data in early:
+            self._write(data)
+
+    def _why_failed(self, error: ssl.SSLError) -> str:
+        return reason(error)
+
+    def _identify_peer(self) -> None:
+        """Set `role` or `fault`, after a successful handshake."""
         try:
             shown = self._tls.getpeercert() or {}
             self.certificate, self.role = certificate_of(shown), role_of(shown)
             self.certificate_id = validity.certificate_id(self._tls.getpeercert(True) or b'')
         except (ValueError, ssl.SSLError) as error:     # its CA may not have parsed it
             self.fault = 'cannot read the other side\'s certificate: %s' % error
-            return
-        early, self._early = self._early or [], None
-        for data in early:
-            self._write(data)
 
     def _write(self, data: Any) -> None:
         if self.fault is not None:
@@ -356,10 +369,6 @@ class Secured(Connection):
             self.queued += len(sealed) - len(piece)
             super().flush()
 
-    def resume(self, greeting: bytes) -> None:
-        super().resume(greeting)
-        self._session.resume(greeting)
-
     def send_now(self, frame: bytes) -> bool:
         if not self.queued and len(frame) <= PIECE:
             return Connection.send_now(self, self._session.seal(frame))
@@ -407,7 +416,7 @@ class Secured(Connection):
         if not self._certified and self._session.role is not None:
             self._certified = True
             certified = Certified(self.number, self._session.role, self._session.certificate,
-                                  self._session.certificate_id)
+                                  self._session.certificate_id, not self._session.is_encrypted)
             happened = [(now, certified), *happened]
         if fault is None and not self.held:     # data received before the fault still counts
             fault = self._session.fault

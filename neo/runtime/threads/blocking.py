@@ -62,7 +62,7 @@ class BlockingConnection:
 
     __slots__ = ('deadline', 'is_blocked', 'is_ended', 'role', 'greeting', '_socket', '_session',
                  '_decoder', '_process', '_polls', '_asked', '_answered', 'stalled', 'longest_wait',
-                 '__weakref__')
+                 'has_old_handshake', '__weakref__')
 
     def __init__(self, deadline: float) -> None:
         self.deadline = deadline        # monotonic time at which waiting ends; set by the user
@@ -71,6 +71,7 @@ class BlockingConnection:
         self.stalled = 0.0              # seconds of long silences; reset by the user
         self.is_ended = False           # by this side
         self.role: str | None = None    # of the other side's certificate or secret
+        self.has_old_handshake = False  # see Peer
         self.greeting: Any = None       # the answer to the first request
         self._socket: Any = None
         self._session: Any = None
@@ -110,8 +111,7 @@ class BlockingConnection:
         self._decoder.trust(limits.MAX_FRAME)
         if session is not None:
             self.role = session.role
-            if not session.seals:
-                self._session = None    # a secret only authenticates
+            self.has_old_handshake = not session.is_encrypted
         if IS_LINUX and not is_shared():        # on macOS, `send` ignores MSG_DONTWAIT
             self._socket.setsockopt(_socket.SOL_SOCKET, _socket.SO_RCVTIMEO, FIRST_WAIT)
             self._socket.setblocking(True)

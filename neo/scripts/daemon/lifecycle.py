@@ -123,11 +123,11 @@ def doubts(options, secured):
 
 def protection_of(options):
     """The same, in a word."""
-    if options.secret_file is not None:
-        return Protection.SECRET
     if options.ca is not None:
         return {ACCEPT: Protection.ACCEPTS, CONNECT: Protection.CONNECTS}.get(
             options.tls, Protection.TLS)
+    if options.secret_file is not None:
+        return Protection.SECRET
     return Protection.TRUSTED
 
 

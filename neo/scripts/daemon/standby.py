@@ -8,7 +8,7 @@ from threading import Thread
 from ...configuration import container_volume
 from ...configuration.options import UsageError
 from ...runtime.security import validity
-from ...runtime.security.protection import ProtectionError, protection
+from ...runtime.security.protection import ProtectionError, protection, unused_by_callers
 
 FILES = 'ca', 'cert', 'key', 'secret_file'
 
@@ -40,13 +40,18 @@ def _files(options: Namespace, prefix: str = '') -> dict[str, str]:
     return {key: getattr(options, prefix + key) for key in FILES}
 
 
+def files_for_clients(options: Namespace) -> dict[str, str]:
+    """Return the credentials with which this node's own clients connect to its cluster."""
+    unused = unused_by_callers(options.tls)
+    return {key: file for key, file in _files(options).items() if key not in unused}
+
+
 def begin(options: Namespace, log: Callable[[int, str], None]) -> None:
     """Start replicating in a daemon thread: replication can be interrupted at any point."""
     if options.upstream_cluster is not None:
         from ...standby.threads import Cluster, ThreadHost     # other nodes do not need ZODB
         host = ThreadHost(
-            Cluster(options.cluster, options.masters,
-                    {} if options.tls == 'accept' else _files(options)),
+            Cluster(options.cluster, options.masters, files_for_clients(options)),
             Cluster(options.upstream_cluster, options.upstream_masters,
                     _files(options, 'upstream_')),
             options.name, os.path.abspath(options.rescue_dir or '.'), log)

@@ -20,7 +20,7 @@ from ...protocol.packets import Collect, CollectProgress, Sweep
 from ...protocol.types import NOT_SWEPT, Outcome, as_reason
 from ...runtime.daemon.loop import Loop
 from ...runtime.driver import IN
-from .standby import FILES
+from .standby import files_for_clients
 
 MODULE = __package__ + '.collector'
 ANSWERS = {answer.code: answer for answer in (Collect.Answer, Sweep.Answer)}
@@ -40,8 +40,7 @@ class Workers:
     def __init__(self, options: Namespace, node: Admin, loop: Loop,
                  log: Callable[[int, str], None]) -> None:
         self._node, self._loop, self._log = node, loop, log
-        self._files = {} if options.tls == 'accept' else {
-            key: getattr(options, key) for key in FILES}
+        self._files = files_for_clients(options)
         self._child: Any = None
         self._unread, self._last_words = b'', ''
 

@@ -5,14 +5,15 @@ from copy import copy
 import pytest
 
 from neo.cluster.ids import tid_at
-from neo.cluster.monitoring import summary
+from neo.cluster.monitoring import health, summary
 from neo.commands.state import node_lines
 from neo.commands.storages import tweak_result
 from neo.commands.summary import summary_lines
+from neo.protocol.cluster_versions import CLUSTER_2_9, FINALIZED
 from neo.protocol.packets import DescribeCluster, Tweak
 from neo.protocol.types import (CellState, ClusterState, Filling, NodeInfo, NodeKind, NodeProtocol,
                                 NodeState, Packing, Protection, Table)
-from neo.protocol.versions import PRESENT, RELEASE_NAMES
+from neo.protocol.versions import NEO_2_9, PRESENT, RELEASE_NAMES
 
 from .prepared import printed
 
@@ -77,18 +78,32 @@ OPEN, TRUSTED, SECRET, ACCEPTS, CONNECTS, TLS = list(Protection)[1:]
     (0, 0, 0, None),
     (TRUSTED, TRUSTED, 0, None),
     (TRUSTED, OPEN, 0, 'none: anyone who can reach the cluster can read and change all data'),
-    (SECRET, SECRET, SECRET, 'a shared secret'),
+    (SECRET, SECRET, SECRET, 'TLS with a shared secret'),
     (TLS, TLS, TLS, 'TLS'),
     (ACCEPTS, OPEN, 0, 'changing to TLS. Next: set `tls = accept` on S1 (left)'),
     (ACCEPTS, CONNECTS, 0, 'changing to TLS. Next: set `tls = connect` on M1'),
     (CONNECTS, CONNECTS, 0, 'changing to TLS. Next: give certificates to A1, C3'),
-    (CONNECTS, TLS, TLS, 'changing to TLS. Next: remove `tls` on M1'),
+    (CONNECTS, TLS, TLS, 'changing to TLS. Next: remove `tls` and any `secret-file` on M1'),
+    (ACCEPTS, SECRET, SECRET, 'changing to TLS. Next: set `tls = accept` on A1, S1 (left)'),
 ])
 def test_who_may_connect(master, storage, client, text):
     told = {'M': master, 'S': storage, 'C': client, 'A': client}
     found = description(nodes=[info._replace(protection=told[info.id[0]]) for info in NODES])
     assert summary.summary(found)['security'] == text
     assert ('security   %s' % text in summary_lines(found)) == (text is not None)
+
+
+@pytest.mark.parametrize('version, protocol, is_encrypted, warns', [
+    (CLUSTER_2_9, NEO_2_9, False, False),
+    (CLUSTER_2_9, PRESENT, True, True),
+    (FINALIZED, PRESENT, True, False)])
+def test_the_status_warns_of_an_old_handshake_that_nobody_uses(version, protocol, is_encrypted,
+                                                               warns):
+    found = description(nodes=[info._replace(protection=SECRET) for info in NODES],
+                        protocols=(NodeProtocol('M1', PRESENT), NodeProtocol('C3', protocol)))
+    found.table = found.table._replace(version=version)
+    assert summary.summary(found)['security'].startswith('TLS') == is_encrypted
+    assert ('security' in dict(health.problems(found))) == warns
 
 
 def test_nodes():

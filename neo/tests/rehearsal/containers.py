@@ -31,7 +31,7 @@ def _start(podman: Podman) -> None:
     service = lab.manual.listing(*EXAMPLE, 'yaml').removeprefix('services:\n')
     machine.write('/run/plone-service', service)
     lab.type(machine, ["sed -i '/^services:/r /run/plone-service' %s/stack.yaml" % DIRECTORY,
-                       'openssl rand -hex 16 > %s/neo.secret' % DIRECTORY,
+                       "(cd %s; sed -n 's/^#   //p' stack.yaml | sh -e)" % DIRECTORY,
                        'install -d -o 1000 /srv/backup/neo',
                        'make image',
                        COMPOSE + 'up -d --build'])

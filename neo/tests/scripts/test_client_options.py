@@ -27,6 +27,9 @@ def conf(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     (tmp_path / 'bad.conf').write_text('[DEFAULT]\ncluster = main\nmasters = h:99999\n')
     (tmp_path / 'other.conf').write_text('[program:master]\ncommand = neomaster\n')
     (tmp_path / 'two.conf').write_text('[admin_1]\n[admin_2]\n')
+    for stage in 'accept', 'connect':
+        (tmp_path / (stage + '.conf')).write_text(
+            '[DEFAULT]\ncluster = main\nsecret-file = secret\nca = ca\ncert = crt\ntls = ' + stage)
     monkeypatch.chdir(tmp_path)
 
 
@@ -36,6 +39,8 @@ def conf(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     ('-f neo.conf --cert own.crt -m h:3', ('main', 'h:3', 'ca.crt', 'own.crt', None)),
     ('-f neo.conf --secret-file own -m h:3', ('main', 'h:3', None, None, 'own')),
     ('-f short.conf', ('main', '127.0.0.1:10000', None, None, 'secret')),
+    ('-f accept.conf', ('main', '127.0.0.1:10000', None, None, 'secret')),
+    ('-f connect.conf', ('main', '127.0.0.1:10000', 'ca', 'crt', None)),
     ('-f short.conf --ca own -m h:3', ('main', 'h:3', 'own', None, None))])
 def test_the_command_line_overrides_the_file(typed: str, expected: tuple[str | None, ...]) -> None:
     _, it = neobackup.parse(['directory', *typed.split()])

@@ -11,6 +11,7 @@ from ...local import control
 from ...scripts.server_processes import parser
 from ...server import settings
 from ...server.requests import Listener
+from ..daemons import wait_for
 from ..needs import need_root
 
 NOBODY = 65534
@@ -64,3 +65,19 @@ def test_with_tls_a_certificate_for_the_advertised_name_suffices(new_server, bac
     server.ctl('cert', 'node', 'db', '--host', 'db.invalid', '--dir', folder)
     server.variables.update(CA=folder / 'ca.crt', CERT=folder / 'db.crt', KEY=folder / 'db.key')
     server.start().wait_status('OK', 15)
+
+
+@pytest.mark.release
+@pytest.mark.parametrize('stage', ['accept', 'connect'])
+def test_a_server_and_its_backup_work_while_it_has_a_secret_and_a_certificate(
+        new_server, backup, tmp_path, stage):
+    folder = tmp_path / 'certificates'
+    server = new_server('volume', BACKUP=backup)
+    server.ctl('cert', 'init', '--dir', folder)
+    server.ctl('cert', 'node', 'db', '--dir', folder)
+    (tmp_path / 'secret').write_text('0123456789abcdef')
+    server.variables.update(CA=folder / 'ca.crt', CERT=folder / 'db.crt', KEY=folder / 'db.key',
+                            SECRET_FILE=tmp_path / 'secret', TLS=stage)
+    server.start().wait_status('WARNING: peers without a certificate can still connect', 30)
+    wait_for(lambda: 'backup' not in server.ctl('print', 'summary', '--check', status=None),
+             'the first backup', interval=.3)

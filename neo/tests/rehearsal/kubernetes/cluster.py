@@ -113,7 +113,7 @@ class Kubernetes:
         self.run('make image; podman push neo ' + shlex.quote('%s:%s' % (IMAGE, tag)))
 
     def application(self, image: str) -> Application:
-        """Return an application in a pod that uses the ConfigMap and the Secret `neo`."""
+        """Return an application in a pod that uses the ConfigMap and the client's Secret."""
         def log() -> str:
             return self.control.machine.run("cut -d ' ' -f 4- /var/log/application.log")
 
@@ -167,7 +167,7 @@ def _application_pod(image: str) -> object:
         'apiVersion': 'v1', 'kind': 'Pod', 'metadata': {'name': 'application'},
         'spec': {'nodeName': control_plane.NAME, 'restartPolicy': 'Never',
                  'terminationGracePeriodSeconds': 1, 'containers': [container],
-                 'volumes': [{'name': 'neo', 'secret': {'secretName': 'neo'}}]}}
+                 'volumes': [{'name': 'neo', 'secret': {'secretName': 'neo-client'}}]}}
 
 
 @contextmanager

@@ -141,7 +141,8 @@ class Site(Stack):
             'docker service create --detach --name STACK_backend --restart-condition none'
             ' --constraint node.hostname==%s --network STACK_nw-internal --endpoint-mode dnsrr'
             ' --no-healthcheck --stop-signal KILL --mount type=bind,src=%s,dst=/commits'
-            ' --secret STACK_neo -e NEO_SECRET_FILE=/run/secrets/STACK_neo -e NEO_MASTERS=%s'
+            ' --secret STACK_neo-client -e NEO_SECRET_FILE=/run/secrets/STACK_neo-client'
+            ' -e NEO_MASTERS=%s'
             ' -e AWS_EC2_METADATA_DISABLED=true REGISTRY/neo:TAG %s'
             % (WORKER, self._commits, shlex.quote(self.masters), shlex.join(command)))
 

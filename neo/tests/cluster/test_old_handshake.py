@@ -1,0 +1,80 @@
+"""Each kind of node serves a peer with 2.9's handshake only until it has a finalized table.  The
+peers claim the present version of the protocol, as anyone on the way can make them."""
+from typing import Any
+
+import pytest
+
+from neo.cluster.nodes import events
+from neo.cluster.nodes.roles import NODE
+from neo.cluster.table.cluster_version import TOO_OLD
+from neo.protocol.cluster_versions import CLUSTER_2_9, FINALIZED
+from neo.protocol.packets import Error, Identify, Ping, TableChanged
+from neo.protocol.types import ErrorCode, NodeKind
+
+from ..admin.test_node import MASTER, World
+from ..client.conversation import Conversation
+from ..master.conversation import Desk
+from ..storage.script import Script, table
+
+versions = pytest.mark.parametrize('version', [CLUSTER_2_9, FINALIZED])
+NEW = 99                        # a connection
+
+
+def answer_to(node: Any, packet: Any, has_old_handshake: bool = True) -> Any:
+    """Return the first packet that a new connection gets for this request."""
+    node.step(node.now, events.Accepted(NEW))
+    node.step(node.now, events.Certified(NEW, NODE, has_old_handshake=has_old_handshake))
+    node.step(node.now, events.Received(NEW, packet, 1))
+    return next(effect.packet for effect in node.ready().effects
+                if type(effect) is events.Send and effect.connection == NEW)
+
+
+def check(node: Any, version: int) -> None:
+    assert answer_to(node, Ping(), has_old_handshake=False) == Ping.Answer()
+    if version == CLUSTER_2_9:
+        assert answer_to(node, Ping()) == Ping.Answer()
+        return
+    assert answer_to(node, Ping()) == Error(ErrorCode.PROTOCOL, TOO_OLD)
+    identify = Identify(NodeKind.CTL, None, b'i' * 16, 'test', None, None, 0, '', None, 1.0, '', '')
+    assert answer_to(node, identify) == Error(ErrorCode.VERSION, TOO_OLD)
+    assert NEW not in node.peers
+
+
+def packed(version: int) -> Any:
+    return Conversation().table.with_version(version).pack()
+
+
+@versions
+def test_a_master(version: int) -> None:
+    check(Desk(1, cluster_version=version).talk.node, version)
+
+
+@versions
+def test_a_storage(version: int) -> None:
+    script = Script()
+    script.recover(script.join(), cells=table(1, 1)._replace(version=version))
+    check(script.node, version)
+
+
+def test_a_node_without_a_table_may_be_joining_a_cluster_of_2_9() -> None:
+    assert answer_to(Script().node, Ping()) == Ping.Answer()
+
+
+@versions
+def test_an_admin_node(version: int) -> None:
+    world = World()
+    world.join()
+    world.hear(MASTER, TableChanged(packed(version)))
+    check(world.admin, version)
+
+
+@versions
+def test_a_client_and_a_connection_that_is_older_than_the_table(version: int) -> None:
+    talk = Conversation()
+    talk.up()
+    master = talk.master
+    talk.step(events.Certified(master.connection, NODE, has_old_handshake=True))
+    master.says(TableChanged(packed(version)))
+    assert not talk.closed
+    master.says(Ping(), 1)
+    assert (master.connection in talk.closed) == (version == FINALIZED)
