@@ -69,8 +69,8 @@ def tls_options(holder):
                default='no TLS'),
         Option('cert', None, path, 'TLS certificate of ' + holder, 'FILE'),
         Option('key', None, path, 'private key of that certificate', 'FILE'),
-        Option('secret-file', None, path, 'shared secret that authenticates and encrypts, instead of'
-               ' certificates', 'FILE')]
+        Option('secret-file', None, path, 'shared secret that authenticates and encrypts,'
+               ' instead of certificates', 'FILE')]
 
 
 OPTIONS = [

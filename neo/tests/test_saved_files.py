@@ -13,7 +13,7 @@ from neo.runtime.security.tls import CertificateError, Certificates
 from neo.saved_files import normalized
 from neo.scripts.neosimple import files, make_certificates
 
-from .runtime.test_secret import talk
+from .runtime.sessions import talk
 
 SECRET = '0123456789abcdef' * 2
 COMMENT = '# the secret of the cluster'
@@ -44,9 +44,9 @@ def test_a_secret(tmp_path: Path, form: str, text: str) -> None:
 
 
 @forms
-def test_a_comment_is_no_secret(tmp_path: Path, form: str) -> None:
+def test_comments_are_no_secret(tmp_path: Path, form: str) -> None:
     with pytest.raises(secret.SecretError, match='contains no secret'):
-        secret.read(save(tmp_path / 'secret', COMMENT, form))
+        secret.read(save(tmp_path / 'secret', (COMMENT + '\n') * 2, form))
 
 
 def test_files_that_were_joined_with_cat(tmp_path: Path) -> None:

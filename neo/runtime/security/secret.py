@@ -29,9 +29,12 @@ def read(path: str) -> Known:
         raise SecretError('%s: %s' % (path, error.strerror)) from None
     except EncodingError as error:
         raise SecretError('%s: %s' % (path, error)) from None
-    lines = [b'' if COMMENT.match(line.decode(errors='replace')) else line
-             for line in data.splitlines()]
-    known = _parse(path, lines)
+    lines = data.splitlines()
+    if _is_one_secret(lines):
+        known = {NODE: [lines[0].strip()]}
+    else:
+        known = _parse(path, [b'' if COMMENT.match(line.decode(errors='replace')) else line
+                              for line in lines])
     if not known:
         raise SecretError('%s: the file contains no secret' % path)
     for secrets in known.values():
@@ -39,6 +42,14 @@ def read(path: str) -> Known:
             raise SecretError('%s: a secret needs %d characters or more: try `openssl rand -hex'
                               ' 16`' % (path, SHORTEST))
     return known
+
+
+def _is_one_secret(lines: list[bytes]) -> bool:
+    """Return whether the file is just a password, which a generator may give a `:` or a `#`."""
+    if len(lines) != 1 or not lines[0].strip():
+        return False
+    name, colon, _ = lines[0].partition(b':')
+    return not colon or name.strip().decode(errors='replace') not in ROLES
 
 
 def _parse(path: str, lines: list[bytes]) -> Known:
@@ -49,8 +60,9 @@ def _parse(path: str, lines: list[bytes]) -> Known:
         secret = (secret if colon else name).strip()
         if (secret or colon) and not name.startswith(b'#'):
             if role not in ROLES:       # a mistyped role must not become the node role
-                raise SecretError('%s: line %d does not begin with one of these roles: %s' % (
-                    path, number, ', '.join(ROLES)))
+                raise SecretError('%s: line %d does not begin with one of these roles: %s. Write'
+                                  ' the role before a secret that has a colon'
+                                  % (path, number, ', '.join(ROLES)))
             known.setdefault(role, []).append(secret)
     return known
 

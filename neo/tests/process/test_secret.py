@@ -180,7 +180,8 @@ def test_from_a_secret_to_certificates_and_back(tmp_path: Path) -> None:
         cluster.tls = secret
         cluster.start()
         wait_complete(cluster)
-        assert 'Next: set `tls = connect`' in change(our_secret, **secret, **certified, tls='accept')
+        assert 'Next: set `tls = connect`' in change(our_secret, **secret, **certified,
+                                                     tls='accept')
         with pytest.raises(ClusterRefused, match='the other side uses a secret'):
             cluster.client()
         assert 'Next: give certificates to C' in change(our_secret, **secret, **certified,

@@ -40,7 +40,7 @@ def test_a_single_line_keeps_its_role(tmp_path: Path) -> None:
 def test_unusable_files(tmp_path: Path, text: str, said: str) -> None:
     with pytest.raises(SecretError, match=said) as raised:
         secrets_of(tmp_path, text)
-    assert 'short' not in str(raised.value)
+    assert 'short' not in str(raised.value).removeprefix(str(tmp_path))
 
 
 def test_a_missing_file(tmp_path: Path) -> None:
