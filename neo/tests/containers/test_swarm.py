@@ -1,9 +1,12 @@
 """The stack files, and the diffs of the manual that lead from one to the next."""
 import re
+import subprocess
+from pathlib import Path
 from typing import Any
 
 import pytest
 
+from ...runtime.security import secret
 from ..forkserver import ROOT
 from ..rehearsal.manual import Manual, sides
 
@@ -35,3 +38,16 @@ def test_the_page_shows_the_complete_example(heading: str, name: str) -> None:
     _, shown = sides(MANUAL.listing('replace-relstorage', heading, 'diff'))
     text = (ROOT / ('deploy/container/cookieplone-%s.yaml' % name)).read_text()
     assert shown == re.sub(r'(?m)^#.*\n', '', text)
+
+
+@pytest.mark.parametrize('page, heading, number', [
+    ('replace-relstorage', 'Prepare the server', 2), ('security', 'A shared secret', 0)])
+def test_applications_get_only_the_secret_of_a_client(tmp_path: Path, page: str, heading: str,
+                                                      number: int) -> None:
+    for command in MANUAL.block(page, heading, number):
+        script = 'STACK_NAME=site; ' + command.replace('/etc/neo-secrets', '.')
+        subprocess.run(['sh', '-ec', script], cwd=tmp_path, check=True)
+    of_applications, of_nodes = sorted([secret.read(str(path)) for path in tmp_path.iterdir()],
+                                       key=len)
+    assert of_applications == {'client': of_nodes['client']}
+    assert of_nodes['node'] != of_nodes['client']

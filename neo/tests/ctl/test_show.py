@@ -101,7 +101,7 @@ def test_the_status_warns_of_an_old_handshake_that_nobody_uses(version, protocol
                                                                warns):
     found = description(nodes=[info._replace(protection=SECRET) for info in NODES],
                         protocols=(NodeProtocol('M1', PRESENT), NodeProtocol('C3', protocol)))
-    found.table = found.table._replace(version=version, rows=ROWS[:2])
+    found.table = found.table._replace(version=version, rows=found.table.rows[:2])
     assert summary.summary(found)['security'].startswith('TLS') == is_encrypted
     assert ('security' in dict(health.problems(found))) == warns
 
