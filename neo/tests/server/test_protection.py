@@ -74,7 +74,7 @@ def test_a_server_and_its_backup_work_while_it_has_a_secret_and_a_certificate(
     folder = tmp_path / 'certificates'
     server = new_server('volume', BACKUP=backup)
     server.ctl('cert', 'init', '--dir', folder)
-    server.ctl('cert', 'node', 'db', '--dir', folder)
+    server.ctl('cert', 'node', 'db', '--host', server.host, '--dir', folder)
     (tmp_path / 'secret').write_text('0123456789abcdef')
     server.variables.update(CA=folder / 'ca.crt', CERT=folder / 'db.crt', KEY=folder / 'db.key',
                             SECRET_FILE=tmp_path / 'secret', TLS=stage)
