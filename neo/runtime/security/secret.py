@@ -58,7 +58,7 @@ def _parse(path: str, lines: list[bytes]) -> Known:
         name, colon, secret = line.strip().partition(b':')
         role = name.strip().decode(errors='replace') if colon else NODE
         secret = (secret if colon else name).strip()
-        if (secret or colon) and not name.startswith(b'#'):
+        if secret or colon:
             if role not in ROLES:       # a mistyped role must not become the node role
                 raise SecretError('%s: line %d does not begin with one of these roles: %s. Write'
                                   ' the role before a secret that has a colon'

@@ -1,5 +1,6 @@
 """TLS with a secret as its pre-shared key, and the greetings that lead to it."""
 import gc
+import hmac
 import os
 import ssl
 import subprocess
@@ -47,7 +48,9 @@ def files(folder: Path, name: str) -> dict[str, Any]:
 @pytest.mark.parametrize('size', [1, 7, 10_000])
 def test_both_know_the_secret(tmp_path: Path, size: int) -> None:
     one, other = caller(tmp_path, SECRET), listener(tmp_path, SECRET)
+    assert not any([one.seals, one.is_encrypted, one.role, one.certificate, one.certificate_id])
     assert talk(one, other, size) == GREETED
+    assert one.seals and other.seals
     assert (one.role, other.role) == ('node', 'node')
     assert one.is_encrypted and other.is_encrypted
     assert other.open(one.seal(b'more')) == (b'more', b'')
@@ -207,7 +210,7 @@ def test_a_caller_of_2_9_is_reported_as_unencrypted(tmp_path: Path) -> None:
     other = listener(tmp_path, SECRET)
     old, _ = greeted_by_2_9(other, 'node')
     assert talk(old, other, 5) == GREETED
-    assert other.role == 'node' and not other.is_encrypted
+    assert other.role == 'node' and not other.is_encrypted and not other.seals
 
 
 def test_a_listener_of_2_9_is_reported_as_unencrypted(tmp_path: Path) -> None:
@@ -222,6 +225,23 @@ def test_a_caller_of_2_9_may_prove_the_byte_order_mark_of_its_file(tmp_path: Pat
     other = listener(tmp_path, SECRET)
     old, _ = greeted_by_2_9(other, 'node', '\ufeff' + SECRET)
     assert talk(old, other) == GREETED
+
+
+def test_a_node_does_not_take_a_clients_secret_from_a_listener_of_2_9(tmp_path: Path) -> None:
+    one = caller(tmp_path, ALL)
+    theirs = os.urandom(NONCE)
+    ours = one.seal(b'hello')[len(HELLO):]
+    one.open(HELLO + theirs)
+    digest = hmac.digest(b'of all applications', b'calledclient' + theirs + ours, 'sha256')
+    assert one.open(bytes([handshake_2_9.ROLES.index('client')]) + digest + b'data')[0] == b''
+    assert one.role is None
+
+
+def test_a_caller_of_2_9_with_an_unknown_role(tmp_path: Path) -> None:
+    other = listener(tmp_path, SECRET)
+    greeted_by_2_9(other, 'node')
+    other.open(bytes([len(handshake_2_9.ROLES)]) + bytes(handshake_2_9.DIGEST))
+    assert other.fault == 'the other side has a different secret'
 
 
 def test_a_caller_of_2_9_gets_one_attempt(tmp_path: Path) -> None:
@@ -264,6 +284,7 @@ def test_a_changing_node_accepts_both_but_nothing_else(
         other = node.session(None)
         assert talk(one, other) == GREETED
         assert (other.certificate is not None) == has_certificate
+        assert (other.certificate_id is not None) == has_certificate
     other = node.session(None)
     assert other.open(preamble())[0] == b''
     assert other.fault == 'the other side has no secret'

@@ -3,7 +3,7 @@ from pathlib import Path
 
 import pytest
 
-from neo.runtime.security.secret import SecretError, Secrets, read
+from neo.runtime.security.secret import SHORTEST, SecretError, Secrets, read
 
 from .sessions import secrets_of
 
@@ -49,7 +49,7 @@ def test_a_missing_file(tmp_path: Path) -> None:
 
 
 def test_blank_lines_are_skipped(tmp_path: Path) -> None:
-    assert secrets_of(tmp_path, '\n%s\n\n' % SECRET).role == 'node'
+    assert secrets_of(tmp_path, '\n%s\n\n' % SECRET[:SHORTEST]).role == 'node'
 
 
 def test_an_unusable_new_file_is_logged_once(tmp_path: Path) -> None:
