@@ -16,6 +16,7 @@ from neo.cluster.monitoring.summary import Security, summary
 from neo.cluster.table.cluster_version import TOO_OLD
 from neo.scripts import neoctl
 
+from ..advice import advised
 from ..commands import run_command
 from ..daemons import Cluster, wait_for
 from ..former import Releases
@@ -236,7 +237,7 @@ def test_an_upgrade_from_2_9_and_back_and_its_end(tmp_path: Path) -> None:
 
         def finalize() -> bool:
             return not run_command('neoctl', '-a', cluster.admin_port, '--secret-file', nodes,
-                                   'finalize', '-y').returncode
+                                   *command, '-y').returncode
 
         wait_complete(cluster)
         (cluster.directory / 'application.py').write_text(APPLICATION)
@@ -254,6 +255,8 @@ def test_an_upgrade_from_2_9_and_back_and_its_end(tmp_path: Path) -> None:
             old.kill()
             wait_for(lambda: 'without encryption' in health.check(cluster.describe())[1],
                      'the warning', interval=.1)
+            advice = ' '.join(health.advice(cluster.describe()))
+            command = advised(advice, 'Once you need no downgrade, run `neoctl finalize`')
             wait_for(finalize, 'the upgrade is finalized', interval=.5)
             get_on(threads)
         assert security(cluster) == Security.SECRET.value
