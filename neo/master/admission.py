@@ -67,11 +67,15 @@ def _check_release(master: Any, peer: Peer, packet: Identify) -> None:
     if packet.kind == CLIENT and packet.name.startswith(FOLLOWER):
         return      # its site must learn of a takeover; it cannot copy, because Sync is refused
     if is_too_old(peer, master.table_for(peer)):
-        # The awaited data may bring a lower version, and this refusal would be final.
-        if packet.kind == CLIENT and _why_kept_out(master, packet):
+        if why_older_must_wait(master, packet):
             return
         master.warn_of(peer, 'refused NEO %s, because the cluster is finalized' % PREVIOUS)
         raise Refused(ErrorCode.VERSION, TOO_OLD)
+
+
+def why_older_must_wait(master: Any, packet: Identify) -> str:
+    """The awaited data may bring a lower version, and a refusal of the release would be final."""
+    return _why_kept_out(master, packet) if packet.kind == CLIENT else ''
 
 
 def _identify_storage(master: Any, peer: Peer, packet: Identify, request_id: int) -> None:

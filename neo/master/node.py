@@ -332,6 +332,9 @@ class Master(MasterWithServing):
         return max(filter(None, (self.tables.newest, self.state.table)),
                    key=lambda table: (table.term, table.ptid), default=None)
 
+    def why_must_wait(self, packet):
+        return admission.why_older_must_wait(self, packet)
+
     def patience(self, peer):
         if peer.kind == NodeKind.MASTER:
             return limits.MASTER_TIMEOUT

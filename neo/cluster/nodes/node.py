@@ -265,6 +265,10 @@ class Node:
         """Return the newest table that this node has of the peer's cluster, if any."""
         return None
 
+    def why_must_wait(self, packet: Identify) -> str:
+        """Return why a peer that is too old should try again instead of giving up, or ''."""
+        return ''
+
     def follows(self, peer):
         """Return whether this peer is this node's primary."""
         return False
@@ -429,7 +433,12 @@ class Node:
         table = self.table_for(peer)
         if table is None or not is_finalized(table):
             return False
-        if type(packet) is Identify:    # only this answer makes an application give up and say why
+        if type(packet) is Identify:
+            if why := self.why_must_wait(packet):
+                self.send(peer, Error(ErrorCode.NOT_READY, why), request_id)
+                self.part(peer, why)
+                return True
+            # Only this answer makes an application give up and say why.
             self.send(peer, Error(ErrorCode.VERSION, TOO_OLD), request_id)
         self.drop(peer, TOO_OLD)
         return True

@@ -29,14 +29,17 @@ def answer_to(node: Any, packet: Any, has_old_handshake: bool = True) -> Any:
                 if type(effect) is events.Send and effect.connection == NEW)
 
 
+def identify(kind: NodeKind) -> Identify:
+    return Identify(kind, None, b'i' * 16, 'test', None, None, 0, '', None, 1.0, '', '')
+
+
 def check(node: Any, version: int) -> None:
     assert answer_to(node, Ping(), has_old_handshake=False) == Ping.Answer()
     if version == CLUSTER_2_9:
         assert answer_to(node, Ping()) == Ping.Answer()
         return
     assert answer_to(node, Ping()) == Error(ErrorCode.PROTOCOL, TOO_OLD)
-    identify = Identify(NodeKind.CTL, None, b'i' * 16, 'test', None, None, 0, '', None, 1.0, '', '')
-    assert answer_to(node, identify) == Error(ErrorCode.VERSION, TOO_OLD)
+    assert answer_to(node, identify(NodeKind.CTL)) == Error(ErrorCode.VERSION, TOO_OLD)
     assert NEW not in node.peers
 
 
@@ -47,6 +50,19 @@ def packed(version: int) -> Any:
 @versions
 def test_a_master(version: int) -> None:
     check(Desk(1, cluster_version=version).talk.node, version)
+
+
+def test_an_application_waits_for_a_restore_that_may_lower_the_version() -> None:
+    """It would give up for good if it were told that it is too old."""
+    master = Desk(1, cluster_version=FINALIZED).talk.node
+    master.refusal = 'the site is being restored'
+    assert answer_to(master, identify(NodeKind.CLIENT)) == Error(ErrorCode.NOT_READY,
+                                                                 master.refusal)
+    assert NEW not in master.peers
+    assert answer_to(master, identify(NodeKind.STORAGE)) == Error(ErrorCode.VERSION, TOO_OLD)
+    assert answer_to(master, Ping()) == Error(ErrorCode.PROTOCOL, TOO_OLD)
+    master.refusal = ''
+    assert answer_to(master, identify(NodeKind.CLIENT)) == Error(ErrorCode.VERSION, TOO_OLD)
 
 
 @versions

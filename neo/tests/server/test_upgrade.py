@@ -14,12 +14,25 @@ from ..daemons import DEADLINE, wait_for
 from ..former import Releases
 from ..periods import History, Place, acknowledged, checkouts, history_of, point_after, up_to
 from ..process.clients import Bank
-from .servers import Server
+from .servers import Server, lost_site
 from .test_who_writes import (HANDOVER, assert_one_generation, commit_and_save, grown,
                               wait_redundant, writer_among)
 from .trio import Trio
 
 pytestmark = pytest.mark.release
+
+PATIENT_APPLICATION = '''
+import sys
+from neo.client.Storage import Storage
+
+def main():
+    masters, secret_file = sys.argv[1:]
+    try:
+        Storage(masters, 'main', secret_file=secret_file, wait_timeout=2)
+    except Exception as error:
+        print('has tried:', error, flush=True)
+    Storage(masters, 'main', secret_file=secret_file, wait_timeout=120).close()
+'''
 
 
 class Site:
@@ -194,6 +207,25 @@ def test_a_lost_volume_is_restored_for_applications_of_the_previous_release(
     new = new_server('new', BACKUP=backup).start()
     new.ctl('restore', '--in-place', '-y')
     assert '2.9, not finalized' in new.ctl('print', 'summary')
+
+
+def test_an_application_of_the_previous_release_with_a_secret_waits_for_that_restore(
+        new_server: Callable[..., Server], backup: Path, tmp_path: Path) -> None:
+    secret = tmp_path / 'secret'
+    secret.write_text('0123456789abcdef')
+    lost_site(new_server, backup, CLUSTER_VERSION='2.9')
+    new = new_server('new', BACKUP=backup, SECRET_FILE=secret).start()
+    new.wait_status('applications are refused')
+    (tmp_path / 'application.py').write_text(PATIENT_APPLICATION)
+    application = Process('old', 'application', [new.variables['BIND'], secret], tmp_path,
+                          Releases()).start()
+    try:
+        wait_for(lambda: 'has tried' in application.log(), 'its first attempt')
+        assert 'applications are refused' in application.log()
+        new.ctl('restore', '--in-place', '-y')
+        assert application.wait() == 0, application.log()
+    finally:
+        application.kill()
 
 
 def test_a_site_that_has_grown_after_its_upgrade_goes_back(new_server: Callable[..., Server],
