@@ -81,7 +81,7 @@ class Secrets:
     def __init__(self, path: str) -> None:
         self._path = os.path.abspath(path)
         self._known = read(self._path)
-        self._problem = ''
+        self._problem: str | None = None        # the last one that was logged
 
     @property
     def role(self) -> str:
@@ -90,24 +90,35 @@ class Secrets:
     def reload(self, log: Callable[[int, str], None]) -> None:
         try:
             self._known = read(self._path)
-            self._problem = ''
+            problem = self._doubt()
         except SecretError as error:
-            if str(error) != self._problem:
-                self._problem = str(error)
-                log(logging.WARNING, 'cannot load the new secret: %s' % error)
+            problem = 'cannot load the new secret: %s' % error
+        if problem is not None and problem != self._problem:
+            log(logging.WARNING, problem)
+        self._problem = problem
+
+    def _doubt(self) -> str | None:
+        """A template's only line is the secret too.  A generated password has no blanks."""
+        for secret in self._known.get(NODE, ()):
+            if secret.startswith(b'#') and b' ' in secret:
+                return ('%s: the secret looks like a comment, which others may know: replace it'
+                        ' with a random one' % self._path)
+        return None
 
     def session(self, host: str | None,
                 log: Callable[[int, str], None] = lambda level, message: None,
                 with_certificates: Callable[[], tls.Session] | None = None) -> greeting.Session:
         """Return the session for a new connection, outgoing to `host` or incoming."""
         self.reload(log)
+        known = self._known             # another thread may load a file with other roles
         if host is None:
-            return greeting.Session(self._known, None, with_certificates)
-        return greeting.Session(self._known, self.role)
+            return greeting.Session(known, None, with_certificates)
+        return greeting.Session(known, _claimed(known))
 
     def warning(self, host: str, kind: int) -> str | None:
         """Unlike a certificate, a secret suits every address and never expires."""
-        return None
+        return self._doubt()
 
     def warnings(self, host: str, kind: int) -> list[str]:
+        """Anyone may read the status page, so it does not tell that the secret is weak."""
         return []

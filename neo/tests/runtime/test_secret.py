@@ -52,6 +52,18 @@ def test_blank_lines_are_skipped(tmp_path: Path) -> None:
     assert secrets_of(tmp_path, '\n%s\n\n' % SECRET[:SHORTEST]).role == 'node'
 
 
+@pytest.mark.parametrize('text, is_doubted', [
+    ('# Put the secret here', True), ('#client: of all applications', True),
+    ('#7kQ9/generated+password', False), (SECRET, False), ('# A comment\n' + SECRET, False)])
+def test_a_comment_that_is_the_secret_is_logged_once(tmp_path: Path, text: str,
+                                                     is_doubted: bool) -> None:
+    secrets, logged = secrets_of(tmp_path, text), []
+    for _ in range(2):
+        secrets.reload(lambda level, message: logged.append(message))
+    assert len(logged) == is_doubted and text not in str(logged)
+    assert secrets.warning('localhost', 0) == (logged[0] if is_doubted else None)
+
+
 def test_an_unusable_new_file_is_logged_once(tmp_path: Path) -> None:
     path, logged = tmp_path / 'secret', []
     path.write_text(SECRET)
