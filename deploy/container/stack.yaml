@@ -1,8 +1,9 @@
 # A site's whole database as one service, for Swarm or Compose.  docs/replace-relstorage.md explains
-# it.  Applications need NEO_MASTERS=neo, and the secret `neo-client`.  Make the secrets with:
+# it.  Applications need NEO_MASTERS=neo, and the secret `neo-client`.  For a new site, run:
 #
-#   printf '%s: %s\n' node $(openssl rand -hex 32) client $(openssl rand -hex 32) > neo.secret
-#   grep ^client: neo.secret > neo-client.secret
+#   [ -e neo.secret ] ||
+#       printf '%s: %s\n' node $(openssl rand -hex 32) client $(openssl rand -hex 32) > neo.secret
+#   [ -e neo-client.secret ] || grep ^client: neo.secret > neo-client.secret
 services:
   neo:
     image: neo
