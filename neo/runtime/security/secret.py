@@ -48,6 +48,8 @@ def _is_one_secret(lines: list[bytes]) -> bool:
     """Return whether the file is just a password, which a generator may give a `:` or a `#`."""
     if len(lines) != 1 or not lines[0].strip():
         return False
+    if COMMENT.match(lines[0].decode(errors='replace')) and b' ' in lines[0].strip():
+        return False                    # the comment of a template, which anybody may know
     name, colon, _ = lines[0].partition(b':')
     return not colon or name.strip().decode(errors='replace') not in ROLES
 
@@ -81,7 +83,7 @@ class Secrets:
     def __init__(self, path: str) -> None:
         self._path = os.path.abspath(path)
         self._known = read(self._path)
-        self._problem: str | None = None        # the last one that was logged
+        self._problem = ''
 
     @property
     def role(self) -> str:
@@ -90,20 +92,11 @@ class Secrets:
     def reload(self, log: Callable[[int, str], None]) -> None:
         try:
             self._known = read(self._path)
-            problem = self._doubt()
+            self._problem = ''
         except SecretError as error:
-            problem = 'cannot load the new secret: %s' % error
-        if problem is not None and problem != self._problem:
-            log(logging.WARNING, problem)
-        self._problem = problem
-
-    def _doubt(self) -> str | None:
-        """A template's only line is the secret too.  A generated password has no blanks."""
-        for secret in self._known.get(NODE, ()):
-            if secret.startswith(b'#') and b' ' in secret:
-                return ('%s: the secret looks like a comment, which others may know: replace it'
-                        ' with a random one' % self._path)
-        return None
+            if str(error) != self._problem:
+                self._problem = str(error)
+                log(logging.WARNING, 'cannot load the new secret: %s' % error)
 
     def session(self, host: str | None,
                 log: Callable[[int, str], None] = lambda level, message: None,
@@ -117,8 +110,7 @@ class Secrets:
 
     def warning(self, host: str, kind: int) -> str | None:
         """Unlike a certificate, a secret suits every address and never expires."""
-        return self._doubt()
+        return None
 
     def warnings(self, host: str, kind: int) -> list[str]:
-        """Anyone may read the status page, so it does not tell that the secret is weak."""
         return []

@@ -30,6 +30,8 @@ def test_a_single_line_keeps_its_role(tmp_path: Path) -> None:
 @pytest.mark.parametrize('text, said', [
     ('', 'the file contains no secret'),
     (' \n', 'the file contains no secret'),
+    ('# Put the secret here', 'the file contains no secret'),
+    ('#client: of all applications', 'the file contains no secret'),
     ('# two lines, but\n# only comments', 'the file contains no secret'),
     ('short', 'needs 16 characters or more'),
     ('client: short', 'needs 16 characters or more'),
@@ -50,18 +52,6 @@ def test_a_missing_file(tmp_path: Path) -> None:
 
 def test_blank_lines_are_skipped(tmp_path: Path) -> None:
     assert secrets_of(tmp_path, '\n%s\n\n' % SECRET[:SHORTEST]).role == 'node'
-
-
-@pytest.mark.parametrize('text, is_doubted', [
-    ('# Put the secret here', True), ('#client: of all applications', True),
-    ('#7kQ9/generated+password', False), (SECRET, False), ('# A comment\n' + SECRET, False)])
-def test_a_comment_that_is_the_secret_is_logged_once(tmp_path: Path, text: str,
-                                                     is_doubted: bool) -> None:
-    secrets, logged = secrets_of(tmp_path, text), []
-    for _ in range(2):
-        secrets.reload(lambda level, message: logged.append(message))
-    assert len(logged) == is_doubted and text not in str(logged)
-    assert secrets.warning('localhost', 0) == (logged[0] if is_doubted else None)
 
 
 def test_an_unusable_new_file_is_logged_once(tmp_path: Path) -> None:
