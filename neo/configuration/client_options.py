@@ -14,6 +14,7 @@ from ..cluster.addresses import parse, parse_masters, with_master_port
 from ..cluster.formatting import printable
 from ..cluster.quotes_and_comments import plain
 from ..local import control
+from ..local.control import CTL_FILE as CTL_FILE
 from ..own_version import __version__
 from ..runtime.network.host_addresses import LOOPBACK as LOOPBACK
 from ..runtime.network.host_addresses import reach_directly
@@ -25,7 +26,6 @@ from .option_sources import CREDENTIALS, SECRET, TLS, Layer, Setting, Settings
 from .option_values import admin_addresses, cluster_name, path
 from .options import ADMIN, BIND, KEYS, MASTER, tls_options
 
-CTL_FILE = '/etc/neo/neoctl.conf'
 ENVIRONMENT = 'the environment'
 Converters = dict[str, Callable[[str], Any]]        # by key
 

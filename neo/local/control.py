@@ -13,6 +13,7 @@ from .rendezvous import default_directory as default_directory
 from .rendezvous import is_container as is_container
 
 CONF = 'neoserver.conf'         # in the data directory; neoserver writes it for the commands
+CTL_FILE = '/etc/neo/neoctl.conf'       # on an installed machine, a link to that file
 # The distance of each port from that of the master, as with the default ports.
 TO_STORAGE, TO_ADMIN, TO_PAGE = 10, -1, -2
 LONGEST = 1 << 16               # bytes of one message
@@ -56,9 +57,7 @@ def default_conf() -> str | None:
 
 def directory_of(file: str | None) -> str | None:
     """Return the data directory, if a command with this -f option works on a neoserver."""
-    file = file or value_of('NEO_CTL_FILE') or default_conf()
-    if file is None:
-        return None
+    file = file or value_of('NEO_CTL_FILE') or default_conf() or CTL_FILE
     directory, name = os.path.split(os.path.realpath(file))
     return directory if name == CONF else None
 

@@ -34,6 +34,7 @@ from . import neoadmin, neomaster, neostorage
 from .arguments import keep_private
 from .daemon import metrics
 from .daemon.lifecycle import run_daemon
+from .daemon.old_database_watch import OldDatabaseWatch
 
 Job = Callable[[Channel, Log], int]
 
@@ -177,6 +178,7 @@ class Processes:
     def _admin(self, channel: Channel) -> int:
         def attach(options: Namespace, admin: Any, loop: Loop) -> None:
             neoadmin.listen(options, admin, loop)
+            OldDatabaseWatch(admin, self._volume.path, logging.getLogger().log)
             notices.attach_to_admin(admin, loop, channel, self._volume.cluster().id)
         return int(run_daemon(ADMIN, '', self._arguments(ADMIN), neoadmin.check,
                               neoadmin.make, attach))

@@ -1,7 +1,7 @@
 """The Data.fs that `neoctl replace-zeo` has copied, and whether it has got commits since.
 
-The command writes a file beside neo.conf, which the admin node reads.  An option would need a
-restart of that node.
+The command writes a file into the server's data directory, where the admin node reads it.  A
+variable would need a restart of the server.
 """
 import json
 import os

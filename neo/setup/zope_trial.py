@@ -1,24 +1,17 @@
-"""Tries what Zope will do at its first start on NEO: as its user, and with its interpreter.
-
-Zope's environment may have NEO 2.9, so the trials use nothing newer.
-"""
+"""Tries what Zope will do at its first start on NEO: as its user, and with its interpreter."""
 import errno
-import grp
 import os
 import pwd
 import re
-from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
 from subprocess import CompletedProcess
 from typing import NamedTuple
 
-from ..configuration.conf_syntax import UsageError, one_line
+from ..configuration.conf_syntax import UsageError
 from ..disk import is_file
-from .grammar import CLUSTER
-from .install.checks import programs_directory
-from .install.services import call
-from .service_variables import hidden
+from .paths import CLUSTER, CURRENT
+from .system import call, last_line
 
 SWITCH = 'neo.scripts.setup.switch_zope'
 TRIAL = '.neo-trial'                    # the name of the zope.conf that is switched for a test
@@ -35,8 +28,6 @@ LOAD = '''
 import io, ZConfig, ZODB.config, neo.client.Storage
 ZConfig.loadConfigFile(ZODB.config.getStorageSchema(), io.StringIO(%r))
 '''
-# The user enters the directory, not root.  If that fails, the trial still has its worth.
-IN_DIRECTORY = '/bin/sh', '-c', 'cd "$0" 2>/dev/null; exec "$@"'
 CANNOT_CONNECT = ('the user %s cannot connect to the cluster with %s, so Zope would not start:'
                   ' %s. Correct that, or give the right ones with --user and --python, and repeat'
                   ' this command')
@@ -44,9 +35,6 @@ CANNOT_CONNECT = ('the user %s cannot connect to the cluster with %s, so Zope wo
 
 class Account(NamedTuple):
     user: str
-    groups: tuple[str, ...] = ()        # as in a Service, like the next two
-    variables: Mapping[str, str] = {}
-    directory: str | None = None
 
     @property
     def is_root(self) -> bool:
@@ -55,29 +43,14 @@ class Account(NamedTuple):
         return False
 
     def run(self, *command: str) -> 'CompletedProcess[str]':
-        """Run a command as a service manager would, without the variables of root's shell.  The
-        output has no values of the service's variables."""
-        # The site's user may have written them, and LD_PRELOAD would run that user's code.
-        own = {} if self.is_root else self.variables
-        if self.directory and not self.is_root:
-            command = *IN_DIRECTORY, self.directory, *command
+        """Run a command as a service manager would, without the variables of root's shell."""
         try:
             entry = pwd.getpwnam(self.user)
-            main, *more = self.groups or ['']
-            group = _group_id(main) if main else entry.pw_gid
-            groups = os.getgrouplist(self.user, group) + list(map(_group_id, more))
-            variables = {'HOME': entry.pw_dir, 'PATH': os.defpath, **own,
-                         'PYTHONDONTWRITEBYTECODE': '1'}
-            done = call(*command, timeout=TIMEOUT, user=entry.pw_uid, group=group,
-                        extra_groups=groups, env=variables)
+            variables = {'HOME': entry.pw_dir, 'PATH': os.defpath, 'PYTHONDONTWRITEBYTECODE': '1'}
+            return call(*command, timeout=TIMEOUT, user=entry.pw_uid, group=entry.pw_gid,
+                        extra_groups=os.getgrouplist(self.user, entry.pw_gid), env=variables)
         except (OSError, KeyError) as error:
             return CompletedProcess(command, 1, str(error))
-        done.stdout = hidden(done.stdout, own)
-        return done
-
-
-def _group_id(name: str) -> int:
-    return int(name) if name.isdecimal() else grp.getgrnam(name).gr_gid
 
 
 def connect(account: Account, python: str, with_eggs: Path | None, included: str,
@@ -101,7 +74,7 @@ def connect(account: Account, python: str, with_eggs: Path | None, included: str
 def switch_command(python: str | None, conf: str, cluster: str) -> list[str]:
     """Without `python`, it is for root, who must run nothing that another user can change: neither
     Zope's interpreter, nor a module in the working directory."""
-    interpreter = [python] if python else [programs_directory() + '/python', '-I']
+    interpreter = [python] if python else [CURRENT + '/bin/python', '-I']
     words = [*interpreter, '-m', SWITCH, conf]
     if cluster != CLUSTER:
         words.append(cluster)
@@ -174,4 +147,4 @@ def _remove_trial(directory: Path) -> None:
 
 def _reason(done: 'CompletedProcess[str]') -> str:
     """The last line of a traceback has the error."""
-    return one_line(done.stdout.strip().rpartition('\n')[2]).rstrip('.')
+    return last_line(done.stdout).rstrip('.')

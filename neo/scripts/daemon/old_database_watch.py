@@ -15,7 +15,7 @@ TIMER = 'old database'
 
 
 class OldDatabaseWatch:
-    """`directory` has the admin node's configuration file."""
+    """`directory` is a server's volume, or has the configuration file of a separate admin node."""
 
     def __init__(self, node: Admin, directory: Path, log: Callable[[int, str], None]) -> None:
         self._directory = directory

@@ -42,8 +42,7 @@ from ...runtime.security.protection import ProtectionError
 from ...runtime.system.output import declare_result, program
 from ...server import memory
 from ...server import restore as server_restore
-from ...setup.bundles.backup_secrets import KEY
-from ...setup.install.bucket_backup import restore_advice
+from ...setup.paths import BACKUP_KEY
 from ..arguments import keep_private
 from ..backup_options import COMPARE, add_restore_job_options, parse
 from ..backup_program import BackupProgram
@@ -64,7 +63,7 @@ class Job:
     def _own_url(self) -> str:
         own = self._place.own_backup(connection_by_file(self._options.file))
         if own.awaited:
-            raise UsageError(restore_advice(own.awaited))
+            raise UsageError(own.awaited)
         if not own.is_begun:
             self._check_key()
         return own.location
@@ -108,7 +107,7 @@ class Job:
 
 
 def _key_beside(file: str) -> str:
-    return str(Path(file).with_name(KEY))
+    return str(Path(file).with_name(BACKUP_KEY))
 
 
 def _probe_blob_store(blobs: BlobSettings) -> None:

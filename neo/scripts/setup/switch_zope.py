@@ -11,8 +11,8 @@ from argparse import ArgumentParser
 
 from ...configuration.conf_syntax import UsageError
 from ...runtime.system.output import program
-from ...setup.grammar import CLUSTER
-from ...setup.install.zope import STORAGE_CONF, ZopeConf
+from ...setup.install.zope import ZopeConf
+from ...setup.paths import CLUSTER, STORAGE_CONF
 
 
 def switch(path: str, cluster: str) -> None:

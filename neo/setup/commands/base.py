@@ -1,6 +1,6 @@
 """What the commands that write bundles or change machines have in common."""
 import sys
-from argparse import SUPPRESS
+from argparse import SUPPRESS, Action, ArgumentParser, Namespace
 from typing import Any
 
 from ...commands.base.arguments import argument
@@ -10,12 +10,28 @@ from ...configuration.conf_syntax import UsageError
 from ...configuration.option_values import seconds
 from ...platforms import IS_LINUX, NEEDS_LINUX
 
+NO_CERTIFICATES = ('a site now has secrets, which do not expire. For an installation of NEO 2.9,'
+                   ' see "Keep the daemons of an installation" in the file UPGRADE')
+NO_RECOVERY = 'see "If neo-cluster is lost or stolen" in docs/emergencies.md'
+NO_ANCESTRY = 'an old copy of the directory needs no option. -n shows what it would change'
+
 
 def timeout_option() -> Any:
     """Declare -t.  As the field `timeout`, it is also accepted before the command, so a default
     here would overwrite it.  Each wait has its own default."""
     return argument('-t', '--timeout', metavar='SECONDS', type=typed(seconds), default=SUPPRESS,
-                    help='time limit of each wait for the nodes')
+                    help='time limit of each wait for a server (default: an hour)')
+
+
+def removed_option(flag: str, replacement: str) -> Any:
+    """Declare an option of NEO 2.9, which is refused with what replaces it."""
+    class Refusal(Action):
+
+        def __call__(self, parser: ArgumentParser, namespace: Namespace, values: object,
+                     option_string: str | None = None) -> None:
+            parser.exit(2, '%s: %s was removed: %s\n' % (parser.prog, flag, replacement))
+
+    return argument(flag, action=Refusal, nargs='*', help=SUPPRESS)
 
 
 class SetupCommand(Command):
@@ -23,7 +39,7 @@ class SetupCommand(Command):
     would be lost, so it applies -n and calls the guard."""
 
     def run(self) -> Output:
-        from ..changes import os_error_text
+        from ..system import os_error_text
         self.check()
         try:
             self.act()

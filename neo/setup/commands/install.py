@@ -1,45 +1,38 @@
 """`neoctl install` and `uninstall`."""
-import os
 import shlex
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 from ...commands.base.arguments import argument, flag
 from ...configuration.conf_syntax import UsageError
-from ...disk import exists
-from .base import SetupCommand, timeout_option
+from .base import NO_ANCESTRY, SetupCommand, removed_option, timeout_option
 
 if TYPE_CHECKING:
-    from ..bundles.bundle import Bundle
+    from ..bundle import Bundle
 
 
 class Install(SetupCommand):
     name = 'install'
-    help = ('set this machine up from its bundle, and start its nodes. Can be repeated, and'
-            ' overwrites no data and no edited file')
-    details = """Run it as root, and with `--restart` on one machine at a time. A new node joins the
-        cluster; a dropped one stays out. New versions of files that you edited go to
-        `/etc/neo/proposed`, but `--restart` and `deploy` replace `neo.conf`, and move its edits to
-        `local.conf`. Supervisor restarts the nodes of a machine that gets a master.
+    help = ('set this machine up from its bundle, and start its server. Can be repeated, and'
+            ' overwrites no data')
+    details = """Run it as root. It creates the user `neo`, installs the bundle's release, writes
+        the site's files into `/etc/neo`, and starts the service `neoserver`. A bundle that lies in
+        the site's directory is first written again.
 
-        It refuses a damaged, foreign or outdated bundle, an unknown host, a port in use, another
-        CA, an expired certificate, a clock that is 5 minutes off, a missing data or backup
-        directory, another cluster's files, a handwritten `neo.conf`, and a Python that the user
-        `neo` cannot run.
+        It refuses the bundle of another site or machine, a data or backup directory that has
+        disappeared, a machine with a `neo.conf`, and a Python that the user `neo` cannot run.
 
-        `--zope` keeps the previous file as `zope.conf.before-neo`. It is refused if the site has a
-        database and the cluster is empty: migrate first."""
-    destroys = 'alerts and site files that the bundle lacks; with --old-copy, all later changes'
+        `application.tar` gives an application the addresses and the client's secret, in
+        `/etc/neo/clients`. `--zope` keeps the previous file as `zope.conf.before-neo`. It is
+        refused if the site has a database and the cluster is empty: migrate first."""
+    destroys = 'variables that the machine has, but the bundle lacks'
     dry_run_help = 'only run the checks, and show what would be done'
 
     timeout: float | None = timeout_option()
     bundle: str = argument(metavar='BUNDLE', help='a file written by `neoctl init`')
-    restart: bool = flag(
-        '--restart', help="switch to the bundle's release, and restart the nodes whose programs or"
-        ' settings differ, once they may stop')
-    old_copy: bool = flag(
-        '--old-copy', help='accept a bundle that does not descend from the installed one, which'
-        ' undoes the changes and revocations that it lacks')
+    restart: bool = flag('--restart', help='allow a running server to restart, if its programs or'
+                         ' files differ. Give it on one machine at a time')
+    old_copy: None = removed_option('--old-copy', NO_ANCESTRY)
     python: str | None = argument(
         '--python', metavar='FILE', help="for application.tar: install the bundle's NEO into the"
         ' environment of this interpreter, now and with later bundles')
@@ -55,46 +48,47 @@ class Install(SetupCommand):
         super().check()
 
     def act(self) -> None:
-        from ..bundles.bundle import read_bundle
-        from ..changes import changing_machine
-        with changing_machine() as scratch:
-            bundle = read_bundle(self.bundle)._replace(is_forced=self.old_copy)
+        from .. import site
+        from ..bundle import read_bundle
+        from ..system import changing_machine
+        with changing_machine():
+            directory = Path(self.bundle).parent
+            if site.has_site(directory):
+                site.check_credentials(directory)
+                site.write_bundles(directory)
+            bundle = read_bundle(self.bundle)
             if bundle.host is None:
-                self._install_for_applications(bundle, scratch)
+                self._install_for_applications(bundle)
             else:
-                self._install_nodes(bundle, scratch)
+                self._install_server(bundle)
 
-    def _install_for_applications(self, bundle: 'Bundle', scratch: str) -> None:
-        if self.restart or _is_alone():
+    def _install_for_applications(self, bundle: 'Bundle') -> None:
+        if self.restart:
             raise UsageError('%s is for applications: install it with `neoctl install %s`, without'
                              ' --restart' % (self.bundle, shlex.quote(self.bundle)))
         from ..install import application
-        application.install(bundle, self, scratch)
+        application.install(bundle, self)
 
-    def _install_nodes(self, bundle: 'Bundle', scratch: str) -> None:
+    def _install_server(self, bundle: 'Bundle') -> None:
         if self.zope or self.user or self.python:
             raise UsageError('--zope, --user and --python are for application.tar, and %s is for'
                              ' the machine %s' % (self.bundle, bundle.host))
-        from ..bundles import ancestry, used_backup
-        from ..install import machine
-        out = Path(self.bundle).parent
-        mode = machine.Mode(self.restart or _is_alone(), self.restart, timeout=self.timeout,
-                            has_used_backup=used_backup.is_recorded(out, bundle.layout))
-        machine.install(bundle, mode, self, scratch)
-        is_in_directory = exists(out / ancestry.FILE)           # and not copied alone
-        if bundle.host == bundle.layout.backup_host and is_in_directory and not self.dry_run:
-            used_backup.record(out, bundle.layout)
-
-
-def _is_alone() -> bool:
-    """Return whether this is install.pyz, which brings no programs for the nodes."""
-    return not os.path.exists(__file__)
+        from ..install import readiness
+        from ..install.machine import Machine, Request
+        request = Request(restart=self.restart, timeout=self.timeout, yes=self.yes,
+                          dry_run=self.dry_run)
+        Machine(bundle, request).install()
+        if self.dry_run:
+            return
+        if len(bundle.variables.hosts) == 1:    # otherwise, the next machine may be missing
+            readiness.await_up_to_date(bundle.variables, self.timeout)
+        print('neoserver is running. For the status, run `neoctl print summary`')
 
 
 class Uninstall(SetupCommand):
     name = 'uninstall'
-    help = ("remove NEO's services and programs from this machine. Keeps the data, the backups and"
-            ' the configuration')
+    help = ("remove NEO's service and programs from this machine. Keeps the data, the backup and"
+            ' the settings')
     details = """Run it as root. Refused unless the cluster confirms that this machine's storage and
         master were dropped."""
     destroys = 'with --force, nodes that the cluster needs'
@@ -107,7 +101,7 @@ class Uninstall(SetupCommand):
         super().check()
 
     def act(self) -> None:
-        from ..changes import changing_machine
         from ..install.uninstall import uninstall
+        from ..system import changing_machine
         with changing_machine():
             uninstall(self, self.force)

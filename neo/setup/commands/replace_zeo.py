@@ -19,22 +19,21 @@ from ...cluster.monitoring.summary import Data
 from ...cluster.table.policies import CHOSEN, KEEP_HISTORY, POLICIES
 from ...commands.base.arguments import argument, flag
 from ...configuration.conf_syntax import UsageError
-from ...disk import exists
-from ..grammar import CLUSTER, OUT
+from ..paths import CLUSTER, OUT, STORAGE_CONF, USER, is_within
 from .base import SetupCommand
 
 if TYPE_CHECKING:
-    from ..served_file import Choice, ZeoServer
+    from ..variables import Variables
     from ..zeo_record import HeldSite, Record
-    from ..zeo_site import Instances
+    from ..zeo_site import Instances, ZeoServer
 
 HOST = 'localhost'
 HOMES = '/home', '/root', '/run/user'   # what systemd's ProtectHome hides from the admin node
 FINISHED = """
 The cluster has all data of {source}. Do not start ZEO again.
-The first backup is still running. Do not rely on it until `neoctl print summary` shows it.
+The backup may still be catching up. Do not rely on it until `neoctl print summary` shows it.
 Automatic packs follow the setting keep-history, which is `{keep_history}`.
-{out} has the cluster's keys: keep it secret, and keep a copy.
+{out} has the cluster's secrets: keep it secret, and keep a copy.
 Once Zope runs on NEO, continue with "After the move" in docs/replace-zeo.md.
 """
 FOR_BUILDOUT = """\
@@ -50,6 +49,7 @@ storage-wrapper =
 FOR_PIP = """\
 Next, let Zope's service switch its zope.conf to NEO before each start, and start Zope.
 That also lasts through a new run of cookiecutter, which overwrites zope.conf.
+The service must run as the user {user}.
 """
 FOR_SERVICE = """
 With supervisor, put the program's present command in the place of COMMAND:
@@ -89,9 +89,12 @@ IN_USE = ('the move was finished earlier, and the cluster has later commits, whi
 OTHER_SITE = ('the cluster %s holds %s, so it cannot take %s. Nothing was copied. For a second site'
               ' on this machine, create a directory BACKUP, run `neoserver --dir DIR -c second'
               ' --bind 127.0.0.1:10100 --backup BACKUP` as a service, and follow docs/migration.md')
-UNPROVEN = "Not checked: whether Zope's ZEO serves %s. %s"
-UNANSWERED = (UNCHANGED + '. Repeat this command on a terminal or while ZEO runs, or add -y to copy'
-              ' %s')
+QUESTION = 'Does ZEO serve %s?'
+OTHER_FILE = UNCHANGED + '. Give the file that ZEO runs with in --zeo-conf'
+UNANSWERED = (UNCHANGED + '. A zeo.conf may be a leftover: name the one that ZEO runs with in'
+              ' --zeo-conf, or add -y to copy %s')
+OTHER_DIRECTORY = ('this machine already has the cluster %s, but %s has no site. With --dir, give'
+                   ' the directory that the first run wrote. %s')
 NOT_TRIED = ('note: %s has no script bin/interpreter with its eggs, so it was not checked whether'
              ' Zope can connect')
 AS_ROOT = ("note: %s seems to start as root, and this command runs none of the site's programs as"
@@ -114,19 +117,16 @@ def _period(text: str) -> str:
 
 class ReplaceZeo(SetupCommand):
     name = 'replace-zeo'
-    help = ('move a Zope site from ZEO to a new cluster on this machine, with a nightly backup and'
-            ' automatic packs')
+    help = ('move a Zope site from ZEO to a new cluster on this machine, with a continuous backup'
+            ' and automatic packs')
     details = """Run it as root. It runs `init`, `install` and `neomigrate`, and shows each command.
         It changes neither the site nor ZEO's files. While ZEO is running, it copies what is
         there, and exits with 1: repeat it once ZEO is stopped.
 
-        Without buildout, it looks for `etc/zope.conf` down to two levels below the directory, for
-        ZEO in a `zeo.conf` there or in a service that runs `runzeo`, and for the virtual
-        environment in Zope's service or beside the instance. A site without ZEO is moved too.
-
-        If neither a running ZEO nor its service shows which file it serves, it names the likely
-        one with its last commit, and asks on a terminal. Without one it continues, unless another
-        file is as likely: then it needs -y.
+        Without buildout, it looks for `etc/zope.conf` and `zeo.conf` down to two levels below the
+        directory. A site without ZEO is moved too. It names ZEO's file with its last commit, and
+        asks on a terminal, unless `--zeo-conf` is given. Without a terminal, it continues only with
+        the ZEO part of a buildout.
 
         For another name, port or data directory, or a backup in a bucket, first run `init` for
         `localhost` yourself."""
@@ -134,17 +134,19 @@ class ReplaceZeo(SetupCommand):
     site: Path = argument(metavar='DIRECTORY', type=Path,
                           help="the site's directory, installed with buildout or with pip")
     backup: str = argument('--backup', metavar='DIR', required=True,
-                           help='back up every night into this directory')
+                           help='back up continuously into this directory')
+    zeo_conf: Path | None = argument(
+        '--zeo-conf', metavar='FILE', type=Path,
+        help="the configuration that ZEO runs with (default: the only one in the site's directory)")
     keep_history: str | None = argument(
         '--keep-history', metavar='DURATION|all', type=_period,
         help='keep at least this much history (default: what was given or set earlier, or 7d)')
     user: str | None = argument(
         '--user', metavar='NAME',
-        help='the user that runs Zope (default: that of its service, or the owner of its var'
-        ' directory)')
+        help='the user that runs Zope (default: the owner of its var directory)')
     python: str | None = argument(
         '--python', metavar='FILE',
-        help="Zope's interpreter (default: that of the instances' scripts or environment)")
+        help="Zope's interpreter (default: that of buildout's scripts, or of the site's `.venv`)")
     lost_blobs: bool = flag('--lost-blobs',
                             help='copy objects whose blob file is missing (default: copy nothing)')
     future: bool = flag('--future', help='copy transactions that are more than a year ahead of the'
@@ -152,11 +154,10 @@ class ReplaceZeo(SetupCommand):
     ignores_trial: bool = flag(
         '--ignore-trial', help='continue although a trial as Zope fails to connect, or to switch'
         ' zope.conf (default: stop)')
-    is_sure: bool = flag('-y', '--yes', help='copy the likely file without asking')
+    is_sure: bool = flag('-y', '--yes', help='copy the found file without asking')
     directory: Path = argument(
         '--dir', metavar='DIR', type=Path, default=OUT,
-        help='directory for the bundles and the certificate authority (default: that of an earlier'
-        ' run, or ./%s)' % OUT)
+        help="directory for the cluster's variables and secrets (default: ./%s)" % OUT)
 
     def check(self) -> None:
         self.require_linux()
@@ -164,56 +165,32 @@ class ReplaceZeo(SetupCommand):
             raise UsageError('this command changes services, and writes to /etc: run it as root')
 
     def act(self) -> None:
-        from .. import old_database, served_file, site_services, zeo_record, zeo_site
-        from ..bundles import sites
-        from ..bundles.config_files import ETC
-        from ..bundles.writing import bundle_path
+        from .. import old_database, zeo_file, zeo_record, zeo_site
         from ..install.application import check_python
-        from ..install.services import service_manager
-        from ..install.zope import STORAGE_CONF
-        out = zeo_record.find_directory(self.directory, Path(ETC))
-        if out != self.directory:
-            print('note: continuing with the keys in %s' % out, flush=True)
-        is_new = not exists(out / sites.LAYOUT)
-        name, host = (CLUSTER, HOST) if is_new else _existing(out)
+        from ..install.services import own_service
+        from ..site import bundle_path, read_variables
+        out = self.directory
+        existing = self._existing()
+        name = existing.cluster if existing else CLUSTER
         included = STORAGE_CONF % name
-        services = site_services.read(Path('/'), self.site.absolute())
-        choice, zopes = zeo_site.find(self.site, included, services, self.user, self.python,
-                                      Path(ETC))
+        server, zopes = zeo_site.find(self.site, included, self.user, self.python, self.zeo_conf)
         check_python(zopes.python)
-        server = choice.server
+        own_service()                   # it refuses a machine without a service manager
         site = zeo_record.HeldSite(str(self.site.absolute()), server.data_fs)
-        manager = service_manager()
         _refuse_other_site(out, name, site)
-        backup = None if is_new else sites.read_site(out).layout.backup
-        if backup not in (None, self.backup.rstrip('/')):
-            raise UsageError('%s has a cluster that backs up into %s: give that with --backup, or'
-                             ' first change it with `neoctl init --backup DIR --dir %s`'
-                             % (out, backup, shlex.quote(str(out))))
-        if backup is None and '://' in self.backup:
-            raise UsageError('--backup: give a directory. A bucket needs a key and credentials'
-                             ' first: see "Back up off-site" in docs/advanced-backups.md')
-        for note in zopes.notes:
-            print('note: ' + note, flush=True)
-        doubt = None
-        if choice.doubt:
-            doubt = UNPROVEN % (served_file.described(server.data_fs), choice.doubt)
-            print(doubt, flush=True)
-            if not self.is_sure:
-                server = _confirmed_server(choice)
-                site = site._replace(data_fs=server.data_fs)
-            if server != choice.server:
-                doubt = None            # it was about the declined file
+        self._check_backup(existing)
+        self._confirm(server, zopes)
 
-        if backup is None:
-            hosts = [host] if is_new else []
-            _step('neoctl', 'init', *hosts, '--backup', self.backup, '--dir', out, is_quiet=True)
-        zeo_record.remember_directory(out, Path(ETC))
-        record = zeo_record.read(out)
+        if existing is None:
+            _step('neoctl', 'init', HOST, '--backup', self.backup, '--dir', out, is_quiet=True)
+        elif not existing.backup:
+            _step('neoctl', 'init', '--backup', self.backup, '--dir', out, is_quiet=True)
+        variables = read_variables(out)
+        record = zeo_record.read(zeo_record.DIRECTORY)
         if self.keep_history is not None:
             record.keep_history = self.keep_history
-            record.save(out)
-        _step('neoctl', 'install', bundle_path(out, host), is_quiet=True)
+            record.save(zeo_record.DIRECTORY)
+        _step('neoctl', 'install', bundle_path(out, variables.hosts[0]), '--restart', is_quiet=True)
         _refuse_other_site(out, name, site)     # the cluster may have been stopped until now
         _step('neoctl', 'install', bundle_path(out, None), '--user', zopes.user,
               '--python', zopes.python, is_quiet=True)
@@ -226,12 +203,12 @@ class ReplaceZeo(SetupCommand):
             source.append('--lost-blobs')
         if self.future:
             source.append('--future')
-        copy = partial(_copy, out, record, server.data_fs, source)
-        is_final = zeo_site.is_stopped_during(server, copy)
-        site.save(out)
+        copy = partial(_copy, out, zeo_record.DIRECTORY, record, server.data_fs, source)
+        is_final = zeo_file.is_stopped_during(server.data_fs, copy)
+        site.save(zeo_record.DIRECTORY)
         if is_final:
-            record.save(out)
-            _watch(record)
+            record.save(zeo_record.DIRECTORY)
+            _watch(record, Path(variables.directory))
             Path(server.data_fs + old_database.RETURNED).unlink(missing_ok=True)    # a second move
         # Not earlier: a cluster with an interrupted copy refuses applications.  The early run tries
         # too, so that a problem shows while the site is still up.
@@ -239,16 +216,55 @@ class ReplaceZeo(SetupCommand):
         if not is_final:
             raise UsageError(NOT_FINISHED)
 
-        print('Starting the first backup', flush=True)
-        manager.back_up()
         if zopes.may_mount:
             print(MOUNTED, flush=True)
         _set_policies(out, record, zeo_site.policies(server, zopes), self.keep_history is not None)
+        record.save(zeo_record.DIRECTORY)
         keep_history = _ask(out, 'summary')['policies'][KEEP_HISTORY]['value']
-        if doubt:
-            print(doubt)                # the copy's output has pushed it off the screen
         print(FINISHED.format(source=server.data_fs, out=out, keep_history=keep_history)
               + warning + by_hand + next_step(zopes, name, included))
+
+    def _existing(self) -> 'Variables | None':
+        """Return the variables of the cluster that an earlier run or the operator has prepared."""
+        from ..install.machine import installed_variables
+        from ..site import IF_LOST, has_site, read_variables
+        installed = installed_variables()
+        if not has_site(self.directory):
+            if installed:
+                raise UsageError(OTHER_DIRECTORY
+                                 % (installed.cluster, self.directory.absolute(), IF_LOST))
+            return None
+        variables = read_variables(self.directory)
+        if len(variables.hosts) > 1:
+            raise UsageError('%s has a cluster of several machines: follow docs/migration.md, or'
+                             ' give another directory with --dir' % self.directory)
+        return variables
+
+    def _check_backup(self, existing: 'Variables | None') -> None:
+        if existing and existing.backup:
+            place = existing.backup.removesuffix('/' + existing.cluster)
+            if place != self.backup.rstrip('/'):
+                raise UsageError(
+                    '%s has a cluster that backs up into %s: give that with --backup, or first'
+                    ' change it with `neoctl init --backup DIR --dir %s`'
+                    % (self.directory, place, shlex.quote(str(self.directory))))
+        elif '://' in self.backup:
+            raise UsageError('--backup: give a directory. A bucket needs a key and credentials'
+                             ' first: see "Back up into a bucket" in docs/backups.md')
+
+    def _confirm(self, server: 'ZeoServer', zopes: 'Instances') -> None:
+        """Show what was found.  Raise Declined unless the file is known to be ZEO's."""
+        from ..zeo_file import described
+        file = described(server.data_fs)
+        print("The site's database is %s. Zope runs as %s, with %s"
+              % (file, zopes.user, zopes.python), flush=True)
+        if self.is_sure or self.zeo_conf or not server.address:
+            return
+        if is_terminal():
+            if not confirmed(QUESTION % server.data_fs):
+                raise Declined(OTHER_FILE)
+        elif not zopes.has_buildout:    # buildout writes the files of ZEO and Zope together
+            raise Declined(UNANSWERED % server.data_fs)
 
     def _try(self, trial: Callable[[], str | None]) -> str:
         """Return what the operator must know before the switch, or raise UsageError."""
@@ -261,34 +277,23 @@ class ReplaceZeo(SetupCommand):
             return IGNORED % str(error).partition('. Correct that')[0]
 
 
-def _confirmed_server(choice: 'Choice') -> 'ZeoServer':
-    """Ask about each possible file in turn.  Raise Declined if none is accepted."""
-    from ..served_file import described
-    if not is_terminal():
-        if choice.needs_answer:
-            raise Declined(UNANSWERED % choice.server.data_fs)
-        return choice.server            # a script continues, as it did before there was a question
-    for server in choice.server, *choice.others:
-        if confirmed("Is %s the site's database?" % described(server.data_fs)):
-            return server
-    raise Declined(UNCHANGED + '. Repeat this command while ZEO runs, so that it can ask ZEO')
-
-
 def _try_loading(zopes: 'Instances', included: str) -> None:
     """Like `_try_connections`, without what needs the cluster."""
     from .. import zope_trial
-    for zope in zopes.each:
-        if not zope.runner.is_root:
-            zope_trial.connect(zope.runner, zopes.python, zope.with_eggs, included, zope_trial.LOAD)
+    account = zope_trial.Account(zopes.user)
+    if not account.is_root:
+        for zope in zopes.each:
+            zope_trial.connect(account, zopes.python, zope.with_eggs, included, zope_trial.LOAD)
 
 
 def _try_connections(zopes: 'Instances', included: str) -> None:
     """Raise UsageError if Zope could not connect."""
     from .. import zope_trial
+    account = zope_trial.Account(zopes.user)
     for zope in zopes.each:
-        if zope.runner.is_root:
+        if account.is_root:
             print(AS_ROOT % zope.name, flush=True)
-        elif not zope_trial.connect(zope.runner, zopes.python, zope.with_eggs, included):
+        elif not zope_trial.connect(account, zopes.python, zope.with_eggs, included):
             print(NOT_TRIED % zope.name, flush=True)
 
 
@@ -299,8 +304,8 @@ def _try_switches(zopes: 'Instances', cluster: str, included: str) -> str:
     if zopes.has_buildout:
         return ''
     steps = ''
+    service = zope_trial.Account(zopes.user), zopes.python
     for zope in zopes.each:
-        service = zope.starter, zopes.python
         try:
             obstacle = zope_trial.why_not_switched(zope.name, cluster, service)
             if obstacle is None:
@@ -311,8 +316,8 @@ def _try_switches(zopes: 'Instances', cluster: str, included: str) -> str:
             steps += NO_TRIAL % (zope.name, error.strerror, included)
             continue
         if words is None:
-            raise UsageError(CANNOT_SWITCH % (zope.starter.user, zope.name, obstacle))
-        steps += BY_HAND % (zope.starter.user, obstacle, shlex.join(words))
+            raise UsageError(CANNOT_SWITCH % (zopes.user, zope.name, obstacle))
+        steps += BY_HAND % (zopes.user, obstacle, shlex.join(words))
     return steps
 
 
@@ -321,19 +326,18 @@ def next_step(zopes: 'Instances', cluster: str, included: str) -> str:
     if zopes.has_buildout:
         parts = ' and '.join(['[%s]' % part for part in zopes.names])
         return FOR_BUILDOUT.format(parts=parts, included=included)
-    text = FOR_PIP
+    text = FOR_PIP.format(user=zopes.user)
     for zope in zopes.each:
-        changes_user = zope.starter.is_root and not zope.runner.is_root
-        words = switch_command(None if changes_user else zopes.python, zope.name, cluster)
+        words = switch_command(zopes.python, zope.name, cluster)
         text += FOR_SERVICE.format(switch=shlex.join(words))
     return text.rstrip()
 
 
 def _refuse_other_site(out: Path, cluster: str, site: 'HeldSite') -> None:
     """Raise UsageError if the cluster has another site's data.  A site may have moved its file."""
-    from .. import served_file, zeo_record
+    from .. import zeo_file, zeo_record
     from ..old_database import RETURNED
-    held = zeo_record.held_site(out)
+    held = zeo_record.held_site(zeo_record.DIRECTORY)
     if held is None or os.path.realpath(held.data_fs) == os.path.realpath(site.data_fs):
         return
     if held.directory == site.directory or os.path.exists(site.data_fs + RETURNED):
@@ -345,17 +349,15 @@ def _refuse_other_site(out: Path, cluster: str, site: 'HeldSite') -> None:
     if not last_tid:
         return
     # A site that began as a copy of the other one has its commits too.
-    is_finished = zeo_record.read(out).copied is not None
-    has_twin = is_finished and held.directory is not None and os.path.exists(held.data_fs)
-    if served_file.has_tid(site.data_fs, last_tid) and not has_twin:
+    is_finished = zeo_record.read(zeo_record.DIRECTORY).copied is not None
+    has_twin = is_finished and os.path.exists(held.data_fs)
+    if zeo_file.has_tid(site.data_fs, last_tid) and not has_twin:
         return
-    holds = 'the data of ' + held.data_fs
-    if held.directory:
-        holds = 'the site %s, with %s' % (held.directory, holds)
+    holds = 'the site %s, with the data of %s' % held
     raise UsageError(OTHER_SITE % (cluster, holds, site.data_fs))
 
 
-def _copy(out: Path, record: 'Record', data_fs: str, source: list[str]) -> None:
+def _copy(out: Path, records: Path, record: 'Record', data_fs: str, source: list[str]) -> None:
     """Leave a finished copy alone: after the first pack, `neomigrate` could not compare it.
     A copy with `--lost-blobs` is not final, since the files may have been restored."""
     from ..old_database import RETURNED
@@ -369,14 +371,14 @@ def _copy(out: Path, record: 'Record', data_fs: str, source: list[str]) -> None:
     earlier = record.copied
     is_in_use = earlier is not None and _has_later_commits(earlier, _ask(out, 'ids'))
     record.copied = None
-    record.save(out)
+    record.save(records)
     try:
         _step('neomigrate', '--quick', *source, '-f', out / 'neoctl.conf')
     except UsageError:
         if not is_in_use or os.path.exists(data_fs + RETURNED):
             raise
         record.copied = earlier
-        record.save(out)
+        record.save(records)
         raise UsageError(IN_USE % data_fs) from None
     record.copied = state()             # it is saved only if ZEO has stayed stopped
 
@@ -386,14 +388,11 @@ def _has_later_commits(copied: list[object], ids: Data) -> bool:
     return cluster_id == ids['cluster_id'] and int(last_tid, 16) < int(ids['last_tid'], 16)
 
 
-def _watch(record: 'Record') -> None:
+def _watch(record: 'Record', volume: Path) -> None:
     """Have the admin node watch ZEO's file, and say whether it can."""
-    from ..bundles.config_files import ETC
-    from ..bundles.layout import is_within
-    from ..changes import ids
-    from ..install.checks import USER
-    from ..install.services import Systemd, call, service_manager
-    path = record.start_watch(Path(ETC))
+    from ..install.services import Systemd, own_service
+    from ..system import call, ids
+    path = record.start_watch(volume)
     if path is None:
         return
     user, group = ids(USER)
@@ -403,8 +402,8 @@ def _watch(record: 'Record') -> None:
         remedies.append('run `setfacl -m u:%s:x DIR` for each directory above it that is closed to'
                         ' other users' % USER)
     is_hidden = is_within(path, HOMES) or is_within(os.path.realpath(path), HOMES)
-    if is_hidden and isinstance(service_manager(), Systemd):
-        remedies.append('set ProtectHome=read-only under [Service] with `systemctl edit neo-admin`,'
+    if is_hidden and isinstance(own_service(), Systemd):
+        remedies.append('set ProtectHome=read-only under [Service] with `systemctl edit neoserver`,'
                         ' and restart that service')
     if remedies:
         print(UNWATCHED % (path, '. Also '.join(remedies)), flush=True)
@@ -421,7 +420,6 @@ def _set_policies(out: Path, record: 'Record', defaults: dict[str, str], is_give
         _step('neoctl', '-f', out / 'neoctl.conf', 'set', name, value, '-y', is_quiet=True)
     record.keep_history = None
     record.has_periods = cluster_id
-    record.save(out)
 
 
 def settings_to_make(policies: dict[str, Data], defaults: dict[str, str], keep_history: str | None,
@@ -453,16 +451,6 @@ def _ask(out: Path, what: str) -> Any:
 
 def _question(out: Path, what: str) -> list[str]:
     return ['-f', str(out / 'neoctl.conf'), '--json', 'print', what]
-
-
-def _existing(out: Path) -> tuple[str, str]:
-    """Return the name of the cluster that was prepared in this directory, and its only host."""
-    from ..bundles.sites import read_site
-    layout = read_site(out).layout
-    if len(layout.hosts) > 1:
-        raise UsageError('%s has a cluster of several machines: follow docs/migration.md, or give'
-                         ' another directory with --dir' % out)
-    return layout.name, layout.hosts[0]
 
 
 def _step(program: str, *arguments: object, is_quiet: bool = False) -> None:

@@ -1,8 +1,5 @@
 """`neoctl restore`."""
 import json
-from collections.abc import Callable
-from functools import partial
-from typing import TYPE_CHECKING
 
 from ...cli.confirmation import guard, is_terminal
 from ...commands.base.admins import settings_of
@@ -11,128 +8,73 @@ from ...configuration.command_line import typed
 from ...configuration.conf_syntax import UsageError
 from ...configuration.option_values import seconds
 from ...local import control
-from ..grammar import OUT, UNTIL_STOPPED
-from .base import SetupCommand
+from .base import SetupCommand, removed_option
 
-if TYPE_CHECKING:
-    from ..deploy.restore import Ask
+UNTIL_STOPPED = '--wait=inf'    # what a restore does by default on a terminal
+NO_SERVER = ('this command restores a neoserver, and runs on its machine or in its container. For'
+             ' separate daemons, see "Restore by hand" in docs/advanced-backups.md')
 
 
 class Restore(SetupCommand):
     name = 'restore'
-    help = ("restore the installation's backup: with --in-place, in place of the cluster's data;"
-            ' otherwise from a bucket into the new cluster, after all machines were lost')
-    details = """The backup's machine does the work, and then starts the next backup. To resume,
-        repeat the same options. Without a terminal, a question needs `-y`.
+    help = "restore a neoserver's backup, in place of the cluster's data"
+    details = """Run it on the machine or in the container of any server. To resume, repeat the same
+        options. Without a terminal, a question needs `-y`.
 
-        With `--in-place`, it verifies while the site runs, and then waits for the applications to
-        stop. Without a terminal or `--wait`, it is refused while they are connected.
-
-        A `neoserver` always restores in place.
-
-        Refused on a standby. Without `--in-place`, it is also refused while applications are
-        connected, and if the cluster already has the site's data, or 50 transactions of its own."""
-    destroys = "the new cluster's commits; with --in-place, all commits after the restored point"
+        It backs up once more, verifies the point in time and the disk space while the site runs,
+        and then waits for the applications to stop. Without a terminal or `--wait`, it is refused
+        while they are connected. It is also refused on a standby."""
+    destroys = 'all commits after the restored point'
     dry_run_help = 'only list the backups, and show the plan'
 
-    in_place: bool = flag(
-        '--in-place', help='back up once more, verify the point in time and the disk space, ask,'
-        " and replace the cluster's data. The backup may be in a directory or a bucket")
+    in_place: bool = flag('--in-place', help='changes nothing: every restore is in place')
     at: str | None = argument(
         '--at', metavar='TID|TIME', help='restore this point in time; a time needs its zone, as in'
         ' "2026-12-31 14:30 +01:00" (default: the latest)')
     branch: str | None = argument('--branch', metavar='N',
                                   help='restore this branch (default: the one of that time)')
     source: str | None = argument(
-        '--from', metavar='URL', help='restore the backup of an earlier cluster, as listed by -n'
-        ' (default: that of the latest); with --in-place, also a directory')
-    no_history: bool = flag('--no-history', help='with --in-place: erase the cluster, and restore'
+        '--from', metavar='URL', help='restore another backup, such as that of an earlier cluster,'
+        ' as listed by -n (default: that of the latest)')
+    no_history: bool = flag('--no-history', help='erase the cluster, and restore'
                             ' only that state, which needs less space')
     wait: float | None = argument(
-        '--wait', metavar='SECONDS', type=typed(seconds), help='with --in-place: how long to wait'
+        '--wait', metavar='SECONDS', type=typed(seconds), help='how long to wait'
         ' for the applications to stop (default: no limit on a terminal, otherwise not at all)')
     lost_blobs: bool = flag('--lost-blobs', help='restore all the rest if blobs are lost')
     lost_stores: list[str] = argument(
         '--lost-store', metavar='URL', action='append', default=[], help='with --lost-blobs:'
         ' restore without this s3://BUCKET/PREFIX of blobs if it refuses access; can be repeated')
-    directory: str | None = argument(
-        '--dir', metavar='DIR',
-        help="directory of the bundles (default: ./%s; the backup's machine needs none)" % OUT)
+    directory: None = removed_option('--dir', 'run this command on one of the servers')
 
     def check(self) -> None:
         self.refuse_json()
-        if self._server:
-            return
-        if self.is_cluster_named():
-            raise UsageError('restore takes no -a, and -f only for a neoserver: choose the cluster'
-                             ' with --dir')
-        if not self.in_place and (self.no_history or self.wait is not None):
-            raise UsageError('--no-history and --wait are options of --in-place')
-
-    @property
-    def _server(self) -> str | None:
-        """The data directory of the neoserver that is meant, if any."""
-        if self.directory or self.general_options.address:
-            return None
-        return control.directory_of(self.general_options.file)
 
     def act(self) -> None:
-        if self._server:
-            self.restore_server(self._server)
-            return
-        from ..deploy.restore import backup_machine
-        with backup_machine(self.directory, self.in_place) as (ask, cluster):
-            if self.in_place:
-                self.replace_with_consent(ask, cluster)
-            else:
-                self.restore_with_consent(partial(ask, 'restore'), cluster)
-
-    def replace_with_consent(self, ask: 'Ask', cluster: str) -> None:
-        """The job waits for the answer, so that it need not verify the backup again."""
-        question = ask('begin_in_place', self._in_place_arguments())
-        while question == []:
-            question = ask('keep_waiting_in_place')
-        if question is None:
-            return
-        loss, about = question
-        guard(self, cluster, loss, 'Restore?', unasked='refuse', about=about)
-        ask('accept_in_place')
-
-    def restore_server(self, directory: str) -> None:
-        """It always restores in place.  Setting its files aside is a question of its own."""
-        from ..install.job_process import ServerJobProcess
+        """Setting the server's files aside is a question of its own."""
+        directory = control.directory_of(self.general_options.file)
+        if directory is None or self.general_options.address:
+            from .. import previous_release
+            from ..paths import ETC
+            previous_release.refuse_installed(ETC)
+            raise UsageError(NO_SERVER)
+        from ..install.job_process import JobProcess
         cluster = settings_of(self.general_options).value('cluster', str)
-        job = ServerJobProcess(directory, self._in_place_arguments())
+        job = JobProcess(directory, self.job_arguments())
         while (line := job.follow()) is not None:
             if question := json.loads(line):
                 loss, about = question
                 guard(self, cluster, loss, 'Restore?', unasked='refuse', about=about)
             job.consent()
 
-    def _in_place_arguments(self) -> list[str]:
-        arguments = self._job_arguments()
-        if self.wait is None and is_terminal():
-            arguments.append(UNTIL_STOPPED)
-        return arguments
-
-    def restore_with_consent(self, attempt: Callable[[list[str]], str | None],
-                             cluster: str) -> None:
-        """The job goes ahead only if the risk is still the one that was accepted."""
-        arguments = self._job_arguments()
-        risk = attempt(arguments)
-        if risk is None:
-            return
-        guard(self, cluster, risk, 'Restore?', unasked='refuse')
-        if attempt([*arguments, '--accepted=' + risk]):
-            raise UsageError('the cluster has changed meanwhile: stop the applications, and repeat'
-                             ' this command')
-
-    def _job_arguments(self) -> list[str]:
+    def job_arguments(self) -> list[str]:
         values = {'--at': self.at, '--branch': self.branch, '--from': self.source,
                   '--wait': self.wait}
         arguments = ['%s=%s' % (option, value) for option, value in values.items()
                      if value is not None]
         arguments += ['--lost-store=' + url for url in self.lost_stores]
+        if self.wait is None and is_terminal():
+            arguments.append(UNTIL_STOPPED)
         if self.dry_run:
             arguments.append('--dry-run')
         if self.no_history:

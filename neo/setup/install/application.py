@@ -1,13 +1,12 @@
 """`neoctl install` of the bundle for applications."""
+import json
 import os
 import pwd
 import sys
 import tempfile
-import time
 from collections.abc import Callable
-from contextlib import closing, suppress
+from contextlib import closing
 from functools import partial
-from pathlib import Path
 from typing import Any, Protocol
 
 from ZODB.POSException import POSError
@@ -17,20 +16,18 @@ from ...cli.confirmation import Flags
 from ...client.Storage import Storage
 from ...configuration.conf_syntax import UsageError, one_line
 from ...platforms import NEEDS_PYTHON
-from ...runtime.security.tls import CertificateError
-from ..bundles.bundle import Bundle
-from ..bundles.config_files import tls_paths
-from ..bundles.layout import APPLICATION, MASTER, STORAGE, addresses_of
-from ..bundles.release import check_bundled
-from ..changes import Changes, ids, is_owner
-from . import checks, environments
+from .. import previous_release
+from ..bundle import Bundle
+from ..paths import CACHES, CLIENTS, SECRET
+from ..system import Step, content_of, give_directory, ids, is_owner, read_json, take, write_file
+from . import environments
 from .comparison import NotCompared, last_tid_of, why_not_migrated
-from .peers import Peers
-from .zope import ZopeConf
+from .zope import ZopeConf, value_in
 
 TIMEOUT = 20.0                  # seconds to connect to the cluster, or to Zope's database
 HOW_TO_CHECK = ('stop the site, and run `neomigrate -s SOURCE -f neo-cluster/neoctl.conf`: it'
                 ' compares the two, and copies what the cluster lacks (docs/migration.md)')
+RECORD = 'application.json'     # the user and the interpreter of the last run
 MOVE_ZOPE = 'see "Move Zope to a newer Python" in the file UPGRADE'
 
 
@@ -42,79 +39,79 @@ class Options(Flags, Protocol):
     timeout: float | None
 
 
-def install(bundle: Bundle, options: Options, scratch: str) -> None:
-    layout = bundle.layout
-    directory = layout.client_directory
-    changes = Changes(directory + '/installed.json', bundle)
+def install(bundle: Bundle, options: Options) -> None:
+    directory = '%s/%s' % (CLIENTS, bundle.cluster)
+    previous_release.refuse_installed(directory)
+    record = read_json(os.path.join(directory, RECORD))
     zope = ZopeConf(options.zope, directory + '/storage.conf') if options.zope else None
-    user = _user(options.user, changes.record.get('user'), zope)
-    _check_same_user(user, changes.record.get('user'), tls_paths(directory, APPLICATION)['key'])
-    changes.record['user'] = user
-    peers = Peers(bundle, tls_paths(directory, APPLICATION), scratch)
-    changes.notes += checks.check_clock(bundle, peers.files['ca'], peers.files['cert'], time.time())
-    for host in layout.hosts if changes.is_first else ():
-        addresses_of(host)
-    present, refusals = peers.survey(layout.hosts, changes.is_first)
-    if refusals and not present:
-        _check_order(bundle, scratch)
-    changes.notes += refusals
-    if refusals and not present:
-        changes.notes.append('applications cannot connect with this bundle. After a revocation or'
-                             ' an expiry, follow "Renew certificates" in docs/security.md')
-    elif absent := [host for host in layout.hosts if host not in present]:
-        changes.notes.append('no answer from %s: applications must reach the ports %d and %d there'
-                             % (', '.join(absent), layout.port_of(MASTER), layout.port_of(STORAGE)))
-    changes.directory(layout.cache_directory, user, 0o700)
-    for path, data in bundle.files.items():
-        if path.endswith('.key'):
-            changes.file(path, data, 0o600, user)
-        else:
-            changes.file(path, data)
-    python = os.path.abspath(options.python) if options.python else changes.record.get('python')
+    user = _user(options.user, record.get('user'), zope)
+    _check_same_user(user, record.get('user'), os.path.join(directory, SECRET))
+    python = record.get('python')
     if options.python:
-        check_python(os.path.abspath(options.python))
-    gets_neo = python is not None and _plan_package(bundle, python, changes)
-    switches = zope is not None and not zope.is_switched
-    timeout = options.timeout or TIMEOUT
-    connect = partial(_connect, bundle, peers, timeout)
-    if zope and switches:
-        _refuse_empty_cluster(zope, connect)
-        changes.add('switch %s to the cluster, and keep its present version as %s\n%s'
-                    % (zope.path, zope.previous(), zope.difference()), zope.switch)
-        changes.notes += zope.notes()
-        if '/parts/' in zope.path:
-            changes.notes.append('buildout overwrites this zope.conf: change buildout.cfg too, as'
-                                 ' docs/applications.md shows')
-    changes.confirm(options)
-    changes.apply(options.dry_run)
-    if zope and switches:
-        # Only now does Zope's interpreter have NEO.
-        has_data = report_comparison(zope, connect, partial(_last_tid, zope, user, python, timeout))
-        if has_data and not options.dry_run:
-            print('Next, restart Zope')
-        if not python and not options.dry_run:
-            print("NEO must be installed in Zope's own Python environment. " + NEEDS_PYTHON)
-    elif changes.is_first and not options.dry_run:
+        python = os.path.abspath(options.python)
+    if python:
+        check_python(python)
+    steps = _file_steps(bundle, directory, user, python)
+    if python:
+        steps += _package_steps(bundle, python)
+
+    if zope and not zope.is_switched:
+        _switch(zope, bundle, steps, user, python, options)
+        return
+    take(steps, options.dry_run)
+    if not steps:
+        print('this machine is up to date')
+    if options.dry_run or not steps:
+        return
+    if not record:
         print('Not checked: whether the cluster has the data of an existing site. Before you switch'
               ' one, %s' % HOW_TO_CHECK)
-        if zope is None:
-            print('Next, use %s/zope.conf in your zope.conf, or the URI in %s/uri'
-                  % (directory, directory))
-        else:
-            print('Next, restart the application')
-    elif (gets_neo or directory + '/storage.conf' in changes.updated) and not options.dry_run:
+    if record or zope:
         print('Next, restart the application')
+    else:
+        print('Next, use %s/zope.conf in your zope.conf, or the URI in %s/uri'
+              % (directory, directory))
 
 
-def _check_order(bundle: Bundle, scratch: str) -> None:
-    """Refuse to replace a certificate that works by one that no node accepts."""
-    paths = tls_paths(bundle.layout.client_directory, APPLICATION)
-    with suppress(OSError, CertificateError):
-        files = {path: Path(path).read_bytes() for path in paths.values()}
-        peers = Peers(bundle._replace(files=files), paths, tempfile.mkdtemp(dir=scratch))
-        if peers.absent(bundle.layout.hosts) != bundle.layout.hosts:
-            raise UsageError("the nodes accept the installed certificate, but not yet the bundle's:"
-                             ' first run `neoctl deploy`')
+def _file_steps(bundle: Bundle, directory: str, user: str, python: str | None) -> list[Step]:
+    steps = []
+    cache = '%s/%s' % (CACHES, bundle.cluster)
+    if not is_owner(user, cache):
+        steps.append(Step('give %s to the user %s' % (cache, user),
+                          partial(give_directory, cache, user)))
+    files = {**bundle.files, RECORD: json.dumps({'user': user, 'python': python}).encode()}
+    for name, content in files.items():
+        path = os.path.join(directory, name)
+        owner, mode = (user, 0o600) if name == SECRET else ('root', 0o644)
+        if content_of(path) != content or not is_owner(owner, path):
+            steps.append(Step('write ' + path,
+                              partial(write_file, path, content, mode, ids(owner))))
+    return steps
+
+
+def _switch(zope: ZopeConf, bundle: Bundle, steps: list[Step], user: str, python: str | None,
+            options: Options) -> None:
+    """Take the steps, switch Zope, and say whether it may restart."""
+    timeout = options.timeout or TIMEOUT
+    with tempfile.NamedTemporaryFile() as secret:       # the installed one may not exist yet
+        secret.write(bundle.files[SECRET])
+        secret.flush()
+        connect = partial(_connect, bundle, secret.name, timeout)
+        _refuse_empty_cluster(zope, connect)
+        switch = Step('switch %s to the cluster, and keep its present version as %s\n%s'
+                      % (zope.path, zope.previous(), zope.difference()), zope.switch)
+        take([*steps, switch], options.dry_run)
+        for note in zope.notes():
+            print('note: ' + note)
+        if '/parts/' in zope.path:
+            print('note: buildout overwrites this zope.conf: change buildout.cfg too, as'
+                  ' docs/applications.md shows')
+        # Only now does Zope's interpreter have NEO.
+        has_data = report_comparison(zope, connect, partial(_last_tid, zope, user, python, timeout))
+    if has_data and not options.dry_run:
+        print('Next, restart Zope')
+    if not python and not options.dry_run:
+        print("NEO must be installed in Zope's own Python environment. " + NEEDS_PYTHON)
 
 
 def check_python(python: str) -> None:
@@ -125,18 +122,14 @@ def check_python(python: str) -> None:
                              % (NEEDS_PYTHON, python, MOVE_ZOPE))
 
 
-def _plan_package(bundle: Bundle, python: str, changes: Changes) -> bool:
-    """Plan to install NEO for an application's interpreter, and return whether that is needed.
-    The dependencies that it has stay as they are: Zope pins its own."""
+def _package_steps(bundle: Bundle, python: str) -> list[Step]:
+    """Return the step that installs NEO for an application's interpreter, if that is needed.  The
+    dependencies that it has stay as they are: Zope pins its own."""
     release, extras = bundle.release, bundle.extras
-    if release is None:
-        raise UsageError('the bundle has no wheel for --python: run `neoctl deploy` first')
-    check_bundled(release.version)
     if not os.access(python, os.X_OK) or os.path.isdir(python):
         raise UsageError('%s is not a program: give the interpreter of the application with'
                          ' --python, such as /opt/zope/bin/python' % python)
     owner = _owner_of(os.path.dirname(python))
-    changes.record['python'] = python
 
     def has_neo() -> bool:
         found = environments.inspect(python, **owner)
@@ -154,15 +147,8 @@ def _plan_package(bundle: Bundle, python: str, changes: Changes) -> bool:
                              ' the other `neo` package from its path' % python)
 
     if has_neo():
-        return False
-    if environments.is_too_old(python, **owner):
-        # An earlier run has recorded this interpreter.  Its application still needs the
-        # bundle's certificate and addresses.
-        changes.notes.append('%s, so %s keeps the release that it has. Do not run `neoctl finalize`'
-                             ' yet: %s' % (NEEDS_PYTHON, python, MOVE_ZOPE))
-        return False
-    changes.add('install NEO %s for %s' % (release.version, python), install)
-    return True
+        return []
+    return [Step('install NEO %s for %s' % (release.version, python), install)]
 
 
 def _owner_of(directory: str) -> dict[str, Any]:
@@ -176,12 +162,12 @@ def _owner_of(directory: str) -> dict[str, Any]:
             'env': {**os.environ, 'HOME': homes[0] if homes else '/'}}
 
 
-def _check_same_user(user: str, previous: str | None, key: str) -> None:
-    if previous and is_owner(previous, key) and not is_owner(user, key):
-        raise UsageError('the applications of the user %s would lose the key and the blob cache:'
-                         ' run this one as that user too, with --user %s. To hand both over, stop'
-                         ' those applications, run `chown %s %s`, and repeat this command'
-                         % (previous, previous, user, key))
+def _check_same_user(user: str, previous: str | None, secret: str) -> None:
+    if previous and is_owner(previous, secret) and not is_owner(user, secret):
+        raise UsageError('the applications of the user %s would lose the secret and the blob'
+                         ' cache: run this one as that user too, with --user %s. To hand both over,'
+                         ' stop those applications, run `chown %s %s`, and repeat this command'
+                         % (previous, previous, user, secret))
 
 
 def _user(name: str | None, previous: str | None, zope: ZopeConf | None) -> str:
@@ -189,8 +175,8 @@ def _user(name: str | None, previous: str | None, zope: ZopeConf | None) -> str:
         name = previous
     if name is None:
         if zope is None:
-            raise UsageError('say who may read the key: give the application\'s user with --user,'
-                             ' or its zope.conf with --zope')
+            raise UsageError("say who may read the secret: give the application's user with"
+                             ' --user, or its zope.conf with --zope')
         return zope.user()
     try:
         ids(name)
@@ -199,10 +185,11 @@ def _user(name: str | None, previous: str | None, zope: ZopeConf | None) -> str:
     return name
 
 
-def _connect(bundle: Bundle, peers: Peers, timeout: float) -> Storage:
-    layout = bundle.layout
-    return Storage(layout.addresses(MASTER), layout.name, read_only=True, cache_size=0,
-                   wait_timeout=timeout, **peers.files)
+def _connect(bundle: Bundle, secret_file: str, timeout: float) -> Storage:
+    masters = value_in('master_nodes', bundle.files['storage.conf'].decode(), '')
+    assert masters is not None
+    return Storage(masters, bundle.cluster, read_only=True, cache_size=0, wait_timeout=timeout,
+                   secret_file=secret_file)
 
 
 def _refuse_empty_cluster(zope: ZopeConf, connect: Callable[[], Storage]) -> None:

@@ -11,14 +11,12 @@ from typing import Any, NamedTuple
 
 from ...configuration.conf_syntax import UsageError, one_line
 from ...platforms import OLDEST_PYTHON
-from ..bundles.release import DISTRIBUTION, METADATA, Release, digest_of, package_files, packed
-from .services import call
+from ..release import Release, digest_of, package_files
+from ..system import call
 
 DOWNLOAD_TIMEOUT = 1800.0       # seconds for pip or apt
 # The package by which each extra is recognized.
-EXTRAS = {'tls': 'cryptography', 'mysql': 'mysqlclient', 'pymysql': 'pymysql', 's3': 'boto3',
-          'prometheus': 'prometheus-client', 'encryption': 'cryptography'}
-TOOLS = DISTRIBUTION, 'pip', 'setuptools', 'wheel'
+EXTRAS = {'s3': 'boto3', 'encryption': 'cryptography'}
 # As in pyproject.toml.
 BESIDE_ZODB = 'msgpack>=1.1', 'xxhash>=3.5', 'zstandard>=0.23', 'argcomplete>=3.9.3'
 HAS_EGGS = ('import sys, zc.buildout; from importlib.util import find_spec;'
@@ -26,72 +24,36 @@ HAS_EGGS = ('import sys, zc.buildout; from importlib.util import find_spec;'
 # Runs in the other environment, which may have any release.
 INSPECT = '''
 import json, neo
-from importlib.metadata import distribution, distributions
+from importlib.metadata import distributions
 try:
     from neo.own_version import __version__
 except ImportError:     # a release older than 2.9, whose version is needed to refuse it
     from neo import __version__
-print(json.dumps([
-    __version__, list(neo.__path__)[0],
-    {name: distribution(%r).read_text(name) for name in %r},
-    [(each.name, each.version, each.read_text('REQUESTED') is not None)
-     for each in distributions() if each.name]]))
-''' % (DISTRIBUTION, METADATA)
-
-
-def canonical(name: str) -> str:
-    return re.sub('[-_.]+', '-', name).lower()
-
-
-def pins_of(constraints: str) -> dict[str, set[str]]:
-    """Return the versions of each package; markers may give it several."""
-    pins: dict[str, set[str]] = {}
-    for name, version in re.findall(r'(?m)^([\w.-]+)==([^\s;]+)', constraints):
-        pins.setdefault(canonical(name), set()).add(version)
-    return pins
+print(json.dumps([__version__, list(neo.__path__)[0], [each.name for each in distributions()]]))
+'''
 
 
 class Environment(NamedTuple):
-    """`packages` are versions by canonical name; the `requested` ones were installed by name."""
     directory: str
     version: str
     digest: str
-    package: Path
-    texts: dict[str, str | None]
-    packages: dict[str, str]
-    requested: set[str]
+    packages: list[str]
 
     def has(self, release: Release, extras: Iterable[str]) -> bool:
-        return self.digest == release.digest and all(
-            EXTRAS[extra] in self.packages for extra in extras)
-
-    def follows(self, constraints: str) -> bool:
-        pins = pins_of(constraints)
-        return all(version in pins[name] for name, version in self.packages.items() if name in pins)
-
-    def additions(self, constraints: str) -> list[str]:
-        """Return requirements for the extras, and for whatever else the operator has installed."""
-        pins = pins_of(constraints)
-        names = self.packages.keys() & {*EXTRAS.values(), *self.requested} - {*TOOLS}
-        return [name if name in pins else '%s==%s' % (name, self.packages[name])
-                for name in sorted(names)]
-
-    def release(self) -> Release:
-        pins = ['%s==%s\n' % pin for pin in sorted(self.packages.items()) if pin[0] not in TOOLS]
-        return packed(self.version, package_files(self.package), self.texts, ''.join(pins))
+        if self.digest != release.digest:
+            return False
+        return all(EXTRAS[extra] in self.packages for extra in extras)
 
 
 def inspect(python: str, **user: Any) -> Environment | None:
     """Return the environment of this interpreter, or None if it has no working NEO."""
     try:
         done = call(python, '-IB', '-c', INSPECT, **user)
-        version, package, texts, packages = json.loads(done.stdout.splitlines()[-1])
+        version, package, packages = json.loads(done.stdout.splitlines()[-1])
     except (OSError, ValueError, IndexError):
         return None
-    return Environment(
-        os.path.realpath(Path(python).parents[1]), version, digest_of(package_files(Path(package))),
-        Path(package), texts, {canonical(name): version for name, version, _ in packages},
-        {canonical(name) for name, _, is_requested in packages if is_requested})
+    directory = os.path.realpath(Path(python).parents[1])
+    return Environment(directory, version, digest_of(package_files(Path(package))), packages)
 
 
 def is_too_old(python: str, **user: Any) -> bool:

@@ -1,38 +1,23 @@
-"""Runs the machine's backup job, with the user and the settings of the nightly run."""
+"""Runs the restore of a neoserver, as the present user."""
 import os
-import subprocess
 from collections.abc import Sequence
 from contextlib import suppress
-from typing import Any
 
 from ...cli.job_pipe import CONSENT, NEEDS_OPERATOR, QUESTION, RESULT
 from ...configuration.conf_syntax import UsageError
 from ...local.control import CONF
-from ..bundles.config_files import BACKUP_JOB, ETC, NEO_CONF
-from ..bundles.settings import AWS
-from . import checks
 from .forked_program import ForkedProgram
 
-
-def as_job() -> dict[str, Any]:
-    """Return the arguments that run a subprocess with the user and the credentials of the job."""
-    user = checks.as_user()
-    user['env'].update(AWS_CONFIG_FILE='%s/%s' % (ETC, AWS), PYTHONUTF8='1')
-    if disabled := os.environ.get('AWS_EC2_METADATA_DISABLED'):
-        user['env']['AWS_EC2_METADATA_DISABLED'] = disabled
-    return user
+BACKUP_JOB = 'neo.scripts.setup.backup_job'
 
 
 class JobProcess:
     """A job that waits for an answer exits if this process does."""
 
-    _process: subprocess.Popen[str] | ForkedProgram
-
-    def __init__(self, python: str, location: str, arguments: Sequence[str]) -> None:
-        command = [python, '-u', '-m', BACKUP_JOB, location, '-f', NEO_CONF, *arguments]
-        self._process = subprocess.Popen(
-            command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
-            encoding='utf-8', errors='replace', cwd='/', **as_job())
+    def __init__(self, directory: str, arguments: Sequence[str]) -> None:
+        # A new Python would load neoctl's modules again, into the memory of the same container.
+        self._process = ForkedProgram(
+            BACKUP_JOB, [directory, '-f', os.path.join(directory, CONF), '--in-place', *arguments])
 
     def follow(self) -> str | None:
         """Print the job's output until it asks a question, or exits.  Return the question, or its
@@ -59,12 +44,3 @@ class JobProcess:
         assert self._process.stdin is not None
         with suppress(BrokenPipeError):         # `follow` says why the job has exited
             os.write(self._process.stdin.fileno(), CONSENT.encode())
-
-
-class ServerJobProcess(JobProcess):
-    """The restore of the neoserver with this data directory, as the present user."""
-
-    def __init__(self, directory: str, arguments: Sequence[str]) -> None:
-        # A new Python would load neoctl's modules again, into the memory of the same container.
-        self._process = ForkedProgram(
-            BACKUP_JOB, [directory, '-f', os.path.join(directory, CONF), '--in-place', *arguments])

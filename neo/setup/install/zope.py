@@ -12,14 +12,13 @@ from ZConfig.substitution import substitute
 
 from ...configuration.conf_syntax import UsageError
 from ...copying.zodb.sections import Section, parse
-from ..changes import write_file
 from ..storage_keys import KEPT, WRAPPERS, translate
+from ..system import write_file
 
 SECRET = re.compile(r'(dsn|passw|secret|access-key)(\S*\s).*', re.I)
 DEFINE = re.compile(r'^[ \t]*%define[ \t]+(\w+)[ \t]+(.*\S)', re.M)
 INCLUDE = re.compile(r'^[ \t]*%include\b', re.M)
 SUFFIX = '.before-neo'
-STORAGE_CONF = '/etc/neo/clients/%s/storage.conf'
 FROM_ENVIRONMENT = '<NEOStorageFromEnvironment>'
 # A request must outlast the 30 s in which the database's container is replaced, and reconnect.
 IN_CONTAINER = {'cache-size': '128MB', 'blob-cache-size': '1GB', 'wait-timeout': '60s'}
@@ -47,13 +46,10 @@ def value_in(key: str, part: str, whole: str) -> str | None:
     return _expanded(found[1], whole) if found else None
 
 
-def path_in(key: str, part: str, whole: str, directory: str | None = None) -> str | None:
-    """The same for a path, which must be absolute unless the working `directory` is known."""
+def path_in(key: str, part: str, whole: str) -> str | None:
+    """The same for a path, which must be absolute."""
     path = value_in(key, part, whole)
-    if not path:
-        return None
-    path = os.path.join(directory or '', path)
-    return path if os.path.isabs(path) else None
+    return path if path and os.path.isabs(path) else None
 
 
 class ZopeConf:

@@ -1,1 +1,0 @@
-"""`neoctl init`: what runs where, and what each bundle contains."""

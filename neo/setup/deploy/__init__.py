@@ -1,1 +1,0 @@
-"""`neoctl deploy`: installs the bundles on all machines, over SSH."""

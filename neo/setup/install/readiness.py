@@ -1,0 +1,55 @@
+"""Asks the server of this machine whether a rolling update may go on."""
+import time
+from contextlib import closing
+from http import HTTPStatus
+from http.client import HTTPConnection, HTTPException
+
+from ...configuration.conf_syntax import UsageError, one_line
+from ..variables import Variables
+from .services import Service
+
+NO_ANSWER = 'its status page does not answer'
+ANSWER_TIMEOUT = 5.0            # seconds
+START_TIMEOUT = 120.0
+CATCH_UP_TIMEOUT = 3600.0
+PAUSE = .5                      # seconds between two questions
+REPORT_EVERY = 10.0
+
+
+def why_not_up_to_date(variables: Variables) -> str | None:
+    host, port = variables.status_page
+    try:
+        with closing(HTTPConnection(host, port, timeout=ANSWER_TIMEOUT)) as connection:
+            connection.request('GET', '/up-to-date')
+            response = connection.getresponse()
+            text = response.read().decode(errors='replace')
+    except (OSError, HTTPException):
+        return NO_ANSWER
+    if response.status == HTTPStatus.OK:
+        return None
+    return one_line(text)
+
+
+def await_start(variables: Variables, service: Service) -> None:
+    """Wait until the server answers at all.  Raises UsageError."""
+    deadline = time.monotonic() + START_TIMEOUT
+    while why_not_up_to_date(variables) == NO_ANSWER:
+        if not service.is_running() or time.monotonic() > deadline:
+            raise UsageError('the server does not start. It last logged "%s"; see `%s`'
+                             % (service.last_message(), service.log_command))
+        time.sleep(PAUSE)
+
+
+def await_up_to_date(variables: Variables, timeout: float | None) -> None:
+    """Raises UsageError."""
+    timeout = timeout or CATCH_UP_TIMEOUT
+    began = reported = time.monotonic()
+    while why := why_not_up_to_date(variables):
+        now = time.monotonic()
+        if now > began + timeout:
+            raise UsageError('the server is not up to date after %g s: %s. Repeat this command to'
+                             ' wait longer' % (timeout, why))
+        if now > reported + REPORT_EVERY:
+            print('waiting: ' + why, flush=True)
+            reported = now
+        time.sleep(PAUSE)

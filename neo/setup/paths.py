@@ -1,0 +1,33 @@
+"""The names and places of an installation."""
+from pathlib import PurePosixPath
+
+USER = 'neo'
+CLUSTER = 'main'
+OUT = 'neo-cluster'
+DATA = '/var/lib/neo'
+
+ETC = '/etc/neo'
+CURRENT = '/opt/neo'            # a link to one of the releases
+RELEASES = '/opt/neo-releases'
+CLIENTS = ETC + '/clients'      # has a directory for each cluster
+CACHES = '/var/cache/neo'       # the same
+STORAGE_CONF = CLIENTS + '/%s/storage.conf'
+
+# These are both in the site's directory and in ETC.
+VARIABLES = 'neo.env'
+SECRET = 'secret'
+BACKUP_KEY = 'backup.key'
+AWS = 'aws.conf'
+NEOCTL_CONF = 'neoctl.conf'
+
+# The systemd unit hides these directories, or makes them read-only.
+HIDDEN = '/home', '/root', '/tmp', '/var/tmp', '/run'
+READ_ONLY = '/usr', '/boot', '/etc', '/dev', '/proc', '/sys'
+
+
+def is_within(path: str, directories: tuple[str, ...]) -> str | None:
+    """Return the first of these directories that contains the path."""
+    for directory in directories:
+        if PurePosixPath(path).is_relative_to(directory):
+            return directory
+    return None

@@ -1,0 +1,169 @@
+"""The directory that `neoctl init` writes, and the bundles that are made from it."""
+import shlex
+from pathlib import Path
+from urllib.parse import urlencode
+
+from ..cluster.addresses import readable
+from ..configuration.conf_syntax import UsageError, decoded, parse_sections
+from ..disk import exists
+from ..local.control import TO_ADMIN
+from . import previous_release
+from .bundle import FILE_NAME, Bundle
+from .paths import AWS, BACKUP_KEY, CACHES, CLIENTS, ETC, NEOCTL_CONF, OUT, SECRET, VARIABLES
+from .release import own_release
+from .system import content_of, write_file
+from .variables import Variables
+
+APPLICATION = 'application'
+SERVER_EXTRAS = 's3', 'encryption'
+MONITOR_CONF = 'monitor.conf'
+MONITOR_SECRET = 'monitor.secret'
+IF_LOST = 'If it is lost, see "If neo-cluster is lost or stolen" in docs/emergencies.md'
+# An application may still run NEO 2.9, in which server-sync is off by default.
+STORAGE_SECTION = """\
+# Include this file in <zodb_db> or <zodb>, in place of the storage section.
+%import neo.client
+<NEOStorage>
+    master_nodes {masters}
+    name {cluster}
+    secret-file {secret_file}
+    blob-dir {blob_dir}
+    blob-cache-size {blob_cache_size}
+    server-sync {server_sync}
+</NEOStorage>
+"""
+ZOPE_SECTION = """\
+# For zope.conf, in place of its <zodb_db main>.
+<zodb_db main>
+    %%include %s/storage.conf
+    mount-point /
+</zodb_db>
+"""
+COMMAND_CONF = """\
+# For the option -f of neoctl, neobackup and neomigrate.
+[DEFAULT]
+cluster = %s
+masters = %s
+admin = %s
+secret-file = %s
+"""
+
+
+def has_site(directory: Path) -> bool:
+    """Raises UsageError for a directory of the previous release."""
+    previous_release.refuse_directory(directory)
+    return exists(directory / VARIABLES)
+
+
+def read_variables(directory: Path) -> Variables:
+    if not has_site(directory):
+        raise UsageError('%s has no site: give the directory that `neoctl init HOST…` wrote, with'
+                         ' --dir. %s' % (directory, IF_LOST))
+    path = directory / VARIABLES
+    return Variables.parse(str(path), path.read_bytes())
+
+
+def bundle_path(directory: Path, host: str | None) -> Path:
+    # To scp, a colon means a remote file.
+    return directory / ((host or APPLICATION).replace(':', '-') + '.tar')
+
+
+def deploy_command(directory: Path) -> str:
+    if directory == Path(OUT):
+        return 'neoctl deploy'
+    return 'neoctl deploy --dir ' + shlex.quote(str(directory))
+
+
+def check_backup(variables: Variables) -> None:
+    if len(variables.hosts) > 1 and not variables.backup:
+        raise UsageError('several servers need one backup that each of them can write: give'
+                         ' --backup of `neoctl init` a bucket, or a directory that all machines'
+                         ' share')
+
+
+def missing_credentials(directory: Path) -> list[str]:
+    """Return the keys of the AWS configuration that have not been filled in."""
+    path = directory / AWS
+    sections = parse_sections(str(path), content_of(path) or b'')
+    return [key.replace('-', '_') for section in sections.values()
+            for key, value in section.items() if not value]
+
+
+def check_credentials(directory: Path) -> None:
+    if missing := missing_credentials(directory):
+        raise UsageError('%s has no value for %s: fill that in, or remove the line'
+                         % (directory / AWS, ', '.join(missing)))
+
+
+def write_bundles(directory: Path) -> Variables:
+    """Write all that follows from the site's files, and return its variables."""
+    variables = read_variables(directory)
+    check_backup(variables)
+    files = _site_files(directory, variables)
+    secrets = decoded(str(directory / SECRET), files[SECRET])
+    bundles = [_machine_bundle(variables, files, secrets, host) for host in variables.hosts]
+    bundles.append(_application_bundle(variables, secrets, has_buckets=AWS in files))
+    for bundle in bundles:
+        write_file(str(bundle_path(directory, bundle.host)), bundle.packed(), 0o600)
+    conf = _command_conf(variables, str(directory.resolve() / SECRET))
+    write_file(str(directory / NEOCTL_CONF), conf, 0o644)
+    return variables
+
+
+def _site_files(directory: Path, variables: Variables) -> dict[str, bytes]:
+    """Return the files that each machine gets."""
+    files = {}
+    for path in sorted(directory.iterdir()):
+        is_generated = path.suffix == '.tar' or path.name == NEOCTL_CONF
+        if path.is_file() and FILE_NAME.fullmatch(path.name) and not is_generated:
+            files[path.name] = path.read_bytes()
+    needed = [SECRET, BACKUP_KEY] if variables.has_bucket else [SECRET]
+    for name in needed:
+        if name not in files:           # a new one would fit neither the site nor its backup
+            raise UsageError('%s is missing: copy it from %s on one of the machines'
+                             % (directory / name, ETC))
+    return files
+
+
+def _machine_bundle(variables: Variables, site_files: dict[str, bytes], secrets: str,
+                    host: str) -> Bundle:
+    advertised = '[%s]' % host if ':' in host else host
+    files = {**site_files, VARIABLES: variables.changed(NEO_ADVERTISE=advertised).text.encode()}
+    if monitor := _secret_of('monitor', secrets):
+        files[MONITOR_SECRET] = monitor
+        files[MONITOR_CONF] = _command_conf(variables, '%s/%s' % (ETC, MONITOR_SECRET))
+    return Bundle(variables.cluster, host, files, own_release(), SERVER_EXTRAS)
+
+
+def _application_bundle(variables: Variables, secrets: str, has_buckets: bool) -> Bundle:
+    secret = _secret_of('client', secrets)
+    if secret is None:
+        raise UsageError('the file %s has no line `client: …` for the applications: add one, as'
+                         ' docs/security.md shows' % SECRET)
+    cluster = variables.cluster
+    directory = '%s/%s' % (CLIENTS, cluster)
+    masters = list(map(readable, variables.masters))
+    options = {'secret_file': '%s/%s' % (directory, SECRET), 'server_sync': 'true',
+               'blob_dir': '%s/%s/blobs' % (CACHES, cluster), 'blob_cache_size': '10GB'}
+    texts = {
+        'storage.conf': STORAGE_SECTION.format(masters=' '.join(masters), cluster=cluster,
+                                               **options),
+        'zope.conf': ZOPE_SECTION % directory,
+        'uri': 'neo://%s@%s?%s\n' % (cluster, ','.join(masters), urlencode(options, safe='/'))}
+    files = {name: text.encode() for name, text in texts.items()}
+    extras = ('s3',) if has_buckets else ()         # the blobs may be in one
+    return Bundle(cluster, None, {**files, SECRET: secret}, own_release(), extras)
+
+
+def _secret_of(role: str, secrets: str) -> bytes | None:
+    """Return the line with which this role calls.  During a rotation, that is the first of two."""
+    for line in secrets.splitlines():
+        if line.partition(':')[0].strip() == role:
+            return line.encode() + b'\n'
+    return None
+
+
+def _command_conf(variables: Variables, secret_file: str) -> bytes:
+    masters = ' '.join(map(readable, variables.masters))
+    admins = ','.join([readable((host, port + TO_ADMIN)) for host, port in variables.masters])
+    return (COMMAND_CONF % (variables.cluster, masters, admins, secret_file)).encode()
