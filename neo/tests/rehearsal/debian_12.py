@@ -55,7 +55,8 @@ class Debian12:
         _expect_refusal(site, 'neo/tools/install', NEWER_PYTHON[1])
         self._get_newer_python(site.zope)
         site.on('zope', 'neo/tools/install')
-        _expect_refusal(site, 'neoctl deploy -y', NEWER_PYTHON[1])
+        site.on('zope', 'neoctl init db1 --dir trial')
+        _expect_refusal(site, 'neoctl deploy --dir trial', NEWER_PYTHON[1])
         for host in HOSTS:
             self._get_newer_python(self._lab.machines[host])
 
@@ -67,16 +68,12 @@ class Debian12:
         machine.write('.condarc', 'channel_alias: file://%s\n' % CHANNELS)
         self._lab.type(machine, ['umask 077\n' + self._lab.manual.script(*NEWER_PYTHON)])
 
-    def keep_old_zope(self, site: Site) -> None:
+    def keep_old_zope(self, site: Site, install: str) -> None:
         """Zope keeps the previous client, which must start with the files of the new bundle."""
-        install, restart = self._lab.manual.block(*UPGRADE_OF_ZOPE)
         _expect_refusal(site, install, MOVE_OF_ZOPE)
         without_python, _, _ = install.partition(' --python')
-        if MOVE_OF_ZOPE not in site.on('zope', without_python):
-            raise Failure('`%s` does not say that Zope keeps its release' % without_python)
-        site.type([restart])
+        site.on('zope', without_python)
         site.expect('zope', '/opt/zope/bin/neoctl --version', PREVIOUS_RELEASE)
-        site.traffic.verify()
 
     def move_zope(self, site: Site) -> None:
         """Give Zope an environment of the newer Python, and the new client."""

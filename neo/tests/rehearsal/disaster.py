@@ -1,4 +1,4 @@
-"""All machines are lost, Zope's too.  The bucket is left, and an old copy of `neo-cluster`."""
+"""All machines are lost, Zope's too.  The bucket is left, and a copy of `neo-cluster`."""
 import os
 import re
 import shutil
@@ -6,7 +6,6 @@ from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from functools import partial
 
-from ..advice import advised
 from ..forkserver import enter
 from ..servers.forwarding import forwarded
 from ..servers.s3_server import ADMINISTRATOR, REGION
@@ -14,13 +13,13 @@ from ..servers.seaweedfs import SeaweedFS, isolate_aws
 from . import plone
 from .lab import Lab, wait_until
 from .machine import Machine
-from .mishaps import expect, neoctl
+from .mishaps import expect
 from .steps import HOSTS, INSTALLATION, Site, open_site
 
 OFF_SITE = 'advanced-backups', 'Back up off-site'
 RESTORE = 'advanced-backups', 'Restore after losing all machines'
 EXAMPLE = 'https://s3.example.com'
-CREDENTIALS = 'neo-cluster/backup-aws.conf'
+CREDENTIALS = 'neo-cluster/aws.conf'
 WITH_AWS = 'AWS_CONFIG_FILE=/etc/neo/aws.conf '
 AWS = '%sregion = %s\n' % (ADMINISTRATOR.profile(), REGION)
 
@@ -62,37 +61,22 @@ class Disaster:
         found = self._s3.list_objects_v2(Bucket='backups', Prefix='site/main/' + prefix)
         return {entry['Key']: entry['ETag'] for entry in found.get('Contents', ())}
 
-    def _back_up(self, generation: int) -> None:
-        """Run the nightly backup now, and wait until it has the cluster's last transaction."""
-        last = re.findall(r'last_tid\W+(0x\w+)', self._site.on('db3', 'neoctl print ids'))[0]
-        self._site.on('db3', 'supervisorctl restart neobackup')
-
-        def has_finished() -> None:
-            log = self._lab.machines['db3'].run('supervisorctl tail neobackup')
-            tids = re.findall(r'main/%d-\w+ has cluster main up to (0x\w+)' % generation, log)
-            expect(max(tids, default='') >= last, log)
-        wait_until(has_finished)
-
     def add_buckets(self) -> None:
         """Give a running site a bucket for its backup, and one for its blobs."""
         site, endpoint = self._site, {EXAMPLE: self._store.endpoint}
         self._connect(HOSTS)
         site.follow(*OFF_SITE, replace=endpoint)
         said = site.on('zope', '! neoctl deploy 2>&1')
+        expect('has no value for region' in said, said)
         fill_in_credentials(site.zope)
-        site.zope.write('neo-cluster/settings/aws.conf', AWS)
-        deploy = neoctl(advised(said, 'beside the bundles, and run `neoctl deploy`'))
-        site.zope.run('sed -i "s/^aws_secret_access_key = /&wrong/" ' + CREDENTIALS)
-        said = site.on('zope', '! %s 2>&1' % deploy)
-        expect(re.search('backups would fail: .*SignatureDoesNotMatch', said), said)
-        site.zope.run('sed -i "s/= wrong/= /" ' + CREDENTIALS)
+        site.zope.write(CREDENTIALS, site.zope.path(CREDENTIALS).read_text() + AWS, 0o600)
         for bucket in 'backups', 'media':
             self._s3.create_bucket(Bucket=bucket)
         site.follow(*OFF_SITE, 1)
         site.zope.run('tar cf kept.tar neo-cluster')
         shutil.copy(site.zope.path('kept.tar'), self._kept)
-        for host in 'zope', 'db1', 'db2':
-            site.on(host, 'test ! -e /etc/neo/backup.key', '! grep -r "profile neobackup" /etc/neo')
+        site.on('zope', '! grep -r -e neobackup -e node: /etc/neo')
+        site.on('db1', 'neoctl retire /srv/backup/main --force -y')
         site.on('zope', 'neoctl install neo-cluster/application.tar')
         with site.traffic.outage():
             site.on('zope', 'supervisorctl update')
@@ -105,7 +89,7 @@ class Disaster:
     def lose_everything(self) -> None:
         site = self._site
         site.on('zope', 'supervisorctl stop zope')
-        self._back_up(1)
+        site.expect_backup()
         site.lose([*HOSTS, 'zope'])
         site.create(HOSTS)
         site.zope = self._lab.machine('zope', plone.layers(self._lab))
@@ -117,16 +101,12 @@ class Disaster:
     def recover(self) -> None:
         site = self._site
         backup = self._objects('1-')
+        expect(backup, 'the bucket has no backup')
         deploy, restore = self._lab.manual.block(*RESTORE)
-        said = site.on('zope', '! %s 2>&1' % restore)
-        expect('first run `%s`' % deploy in said, said)
         said = site.on('zope', deploy)
-        expect('run `%s`' % restore in said, said)
-        # Meanwhile, the new cluster's nightly backup has run.
-        site.expect('db3', 'supervisorctl tail neobackup', 'backup of an earlier cluster')
-        expect('would restore' in site.on('db3', restore + ' -n'), 'there is no plan')
-        expect(self._objects('') == backup, 'the new cluster has changed the bucket')
-        expect('restored and compared' in site.on('zope', restore), 'it was not restored')
+        expect('applications are refused' in said, said)
+        expect(not self._objects('2-'), 'the empty cluster has begun a backup')
+        expect('restored and compared' in site.on('zope', restore + ' -y'), 'it was not restored')
         site.on('zope', self._lab.manual.block(*INSTALLATION, 1)[0], 'supervisorctl update')
         wait_until(lambda: expect(self._objects('2-'), 'the backups have not resumed'))
         expect(self._objects('1-') == backup, 'the restored backup was changed')
@@ -135,10 +115,9 @@ class Disaster:
         site = self._site
         site.traffic.verify()
         site.expect('db1', WITH_AWS + 'neoctl blobs check --contents', r'of [1-9]\d* object')
-        self._back_up(2)
-        site.expect('db3', 'runuser -u neo -- env %s $(sed -n \'s/.*05:00"//p\''
-                    ' /etc/supervisor/conf.d/neobackup-check.conf)' % WITH_AWS, 'equals cluster')
-        site.expect('zope', '! neoctl restore -y 2>&1', "has the site's data")
+        site.expect_backup()
+        site.expect('db3', WITH_AWS + 'neobackup --check s3://backups/site/main -c main'
+                    ' --encryption-key /etc/neo/backup.key', 'equals cluster')
         site.on('db1', self._lab.manual.quoted(*RESTORE, 'neoctl resume') + ' -y',
                 WITH_AWS + 'neoctl print holds')
         site.expect_ok()

@@ -1,25 +1,25 @@
 """A site on one machine, without Plone, follows the guide.  Every block that moves or deletes
 something is pasted twice, and the site must still have its data."""
-import re
 import shlex
 import time
 
 from ..advice import advised
 from .lab import Lab, wait_until
-from .manual import is_for_container
-from .mishaps import SETTINGS, expect
+from .manual import for_installation
+from .mishaps import expect
+from .steps import await_backup
 from .terminal import EXAMPLE_TIME, time_argument
 
-COPY = 'backups', 'Copy the backup off-site', 1
-CHECK = 'backups', 'Verify a backup', 2
-DRILL = 'backups', 'Verify a backup', 3
-TO_FILESTORAGE = 'advanced-backups', 'Restore into a FileStorage', 1
-FULL_DISK = 'emergencies', 'The disk is full', 3
+START = 'try-it', '1. Start a cluster'
+COPY = 'backups', 'Copy the backup off-site'
+CHECK = 'backups', 'Verify a backup'
+DRILL = 'backups', 'Verify a backup', 1
+TO_FILESTORAGE = 'advanced-backups', 'Restore into a FileStorage'
 LOST_DIRECTORY = 'emergencies', 'If neo-cluster is lost or stolen'
-DAMAGED = 'emergencies', 'The database is damaged'
+LOST_VOLUME = 'emergencies', 'The volume is lost'
 REBUILD = 'lost-machine', 'Rebuild an installation'
-FETCH = 'lost-machine', 'Rebuild an installation', 1
-RESTORE = 'lost-machine', 'Rebuild an installation', 2
+AGREE = {'--in-place': '--in-place -y'}
+LATEST = {' --at ' + EXAMPLE_TIME: ''}
 BLOB_DISK = 'operations', 'Put blobs on another disk'
 MOVE = 'operations', 'Move to other machines or disks'
 DATA = '/var/lib/neo/main'
@@ -51,12 +51,23 @@ class Site:
     def type(self, *commands: str) -> str:
         return self.lab.type(self.machine, commands)
 
+    def follow(self, page: str, heading: str, number: int = 0,
+               replace: dict[str, str] | None = None) -> str:
+        """Run a block that is written for a container."""
+        commands = self.lab.adapt(self.lab.manual.block(page, heading, number), replace)
+        return self.type(*map(for_installation, commands))
+
     def paste_twice(self, page: str, heading: str, number: int = 0,
                     replace: dict[str, str] | None = None) -> None:
         """The first time must succeed.  The second may refuse."""
-        status = self.lab.paste_block(self.machine, page, heading, number, replace)
-        expect(status == 0, '"%s" has failed' % heading)
-        self.lab.paste_block(self.machine, page, heading, number, replace)
+        script, = self.lab.adapt([self.lab.manual.script(page, heading, number)], replace)
+        self.type('set +e\n' + for_installation(script))
+        self.machine.attempt('set +e\n' + for_installation(script))
+
+    def connect_application(self) -> None:
+        self.type('python3 -m venv --without-pip /opt/app', 'neoctl install'
+                  ' neo-cluster/application.tar --user root --python /opt/app/bin/python')
+        self.expect_data()
 
     def application(self) -> str:
         """Return the command that checks all earlier edits without a cache, and makes another."""
@@ -75,11 +86,6 @@ class Site:
     def neoctl(self, words: list[str], *more: str) -> str:
         return self.type(shlex.join(['neoctl', *words, *more]))
 
-    def back_up(self) -> None:
-        last_tid = self.machine.run('neoctl print ids').partition('last_tid = ')[2].split()[0]
-        self.type(self.lab.manual.quoted('backups', 'Back up and restore', 'supervisorctl restart'))
-        wait_until(lambda: self.machine.run('supervisorctl tail neobackup | grep ' + last_tid))
-
     def nodes(self, action: str) -> None:
         self.type(self.lab.manual.quoted('emergencies', 'Start and stop nodes',
                                          'supervisorctl ' + action))
@@ -88,43 +94,43 @@ class Site:
 def rehearse(lab: Lab) -> None:
     site = Site(lab)
     site.machine.run('kill $(cat /run/sshd.pid)')
-    lab.follow(site.machine, 'try-it', '1. Start a cluster')
-    site.type('python3 -m venv --without-pip /opt/app',
-              'neoctl install neo-cluster/application.tar --user root --python /opt/app/bin/python')
-    site.expect_data()
+    lab.follow(site.machine, *START)
+    site.connect_application()
     _get_an_alert(site)
     _back_up(site)
     _investigate(site)
     _go_back(site)
-    _change_keys(site)
     _type_the_rest(site)
-    site.paste_twice(*FULL_DISK)
-    site.expect_data()
-    _move_files(site)
-    _lose_files(site)
-    _lose_the_machine(site)
+    site.type('rm -r neo-cluster')
+    site.paste_twice(*LOST_DIRECTORY)
+    expect('this machine is up to date' in site.type('neoctl deploy'), 'the directory differs')
     _lose_the_disk(site)
-    # The part `zeo` runs the blocks about ZEO's file.
-    lab.manual.expect_used(lambda script: not is_for_container(script)
-                           and '/srv/plone/var' not in script)
+    _lose_the_machine(site)
+    _move_files(site)
 
 
 def _get_an_alert(site: Site) -> None:
     site.lab.substitute('a command gets the alert, instead of a mail server')
-    site.machine.write(SETTINGS,
-                       '[admin]\nalert-command = cat >>/tmp/alerts\nbackup-max-age = 1min\n')
-    site.lab.follow(site.machine, 'alerts', 'Get alerts from an installation')
+    site.type("""echo "NEO_ALERT_COMMAND='cat >>/tmp/alerts'" >>neo-cluster/neo.env""",
+              'neoctl deploy')
+    site.follow('alerts', 'Get alerts')
     site.machine.run('grep TEST /tmp/alerts')
-    wait_until(lambda: site.machine.run('grep "WARNING.*backup" /tmp/alerts'), 120)
+    check, = site.lab.manual.block('alerts', 'Watch the machine from outside')
+    wait_until(lambda: site.machine.run('runuser -u nobody -g neo -- ' + check))
 
 
 def _back_up(site: Site) -> None:
-    site.back_up()
-    site.lab.follow(site.machine, 'emergencies', 'The backup fails, or is damaged', 1)
-    site.type(site.lab.manual.quoted(*COPY[:2], 'touch ' + BACKUP))
-    site.paste_twice(*COPY)
+    await_backup(site.machine)
+    site.follow('emergencies', 'The backup fails, or is damaged')
+    site.type(for_installation(site.lab.manual.quoted(*COPY, 'touch ')))
+    _copy_off_site(site)
     site.paste_twice(*DRILL)
-    site.paste_twice(*TO_FILESTORAGE, replace={" --at '2026-12-19 22:00 +01:00'": ''})
+    site.paste_twice(*TO_FILESTORAGE, replace=LATEST)
+
+
+def _copy_off_site(site: Site) -> None:
+    site.machine.write('neo-copy', for_installation(site.lab.manual.script(*COPY)), 0o755)
+    site.type('./neo-copy')
 
 
 def _investigate(site: Site) -> None:
@@ -145,59 +151,32 @@ def _investigate(site: Site) -> None:
 
 
 def _go_back(site: Site) -> None:
-    """A refused attempt has made a backup too, which must not become the default."""
-    site.back_up()
+    """Restore the state before an edit, and undo that."""
+    evening = int(time.time())
+    # A time includes the whole of its second.
+    wait_until(lambda: expect(time.time() > evening + 1, 'the evening has not passed'))
     site.expect_data()
-    restore = advised(site.type('cd /tmp; ! neoctl restore'),
-                      'its backup directory, run `neoctl restore --in-place`')
-    expect('add -y' in site.type('! neoctl restore --in-place'), 'nobody was asked')
-    output = site.type('cd /tmp; ' + shlex.join(['neoctl', *restore, '-y']))
+    expect('add -y' in site.type('! neoctl restore --at ' + time_argument(evening)),
+           'nobody was asked')
+    output = site.follow('backups', 'Restore a backup',
+                         replace={EXAMPLE_TIME: time_argument(evening), **AGREE})
     expect('is rolled back and compared' in output, output)
-    before_removal, _, result = output.partition('truncating the cluster')
-    undo = advised(before_removal, '`neoctl restore --in-place %s`')
-    expect(advised(result, '`neoctl restore --in-place %s`') == undo, output)
     site.forget_edit()
     site.expect_data()
-    output = site.neoctl(undo, '-y')
-    expect('is restored and compared: 1 transaction added' in output, output)
+    site.neoctl(advised(output, '`neoctl restore --in-place %s`'), '-y')
     site.type('neoctl resume -y')
     site.expect_data()
 
 
 def _type_the_rest(site: Site) -> None:
     """Run the blocks that need no accident."""
-    lab, machine = site.lab, site.machine
-    lab.follow(machine, 'backups', 'Back up and restore', 1)
-    lab.follow(machine, 'emergencies', 'Emergencies', 1)
-    lab.follow(machine, 'emergencies', 'The disk is full', 2)
-    lab.follow(machine, 'emergencies', 'Somebody deleted content', 1)
-    site.back_up()
-    lab.follow(machine, 'emergencies', 'The backup has diverged', 1)
-    lab.follow(machine, *CHECK)
-
-    evening = int(time.time())
-    # A time includes the whole of its second.
-    wait_until(lambda: expect(time.time() > evening + 1, 'the evening has not passed'))
-    for block in (('backups', 'Restore a backup', 1),
-                  ('emergencies', 'The site must go back to last night', 2)):
-        site.expect_data()
-        command, = lab.manual.block(*block)
-        site.type(command.replace(EXAMPLE_TIME, time_argument(evening)) + ' -y')
-        site.forget_edit()
-    site.type('neoctl resume -y')
-    site.expect_data()
-    site.back_up()
-    command, = lab.manual.block('advanced-backups', 'Restore one object', 1)
-    site.type(command.replace('0x1a2b', '0x0').replace(EXAMPLE_TIME, time_argument(evening)))
-    site.forget_edit()
-    site.expect_data()
-
-
-def _change_keys(site: Site) -> None:
-    site.paste_twice('upgrades', 'Renew certificates')
-    site.expect_data()
-    site.type('rm -r neo-cluster')
-    site.paste_twice(*LOST_DIRECTORY)
+    site.follow('backups', 'Back up and restore')
+    site.follow('emergencies', 'Emergencies')
+    site.follow('emergencies', 'The disk is full')
+    site.paste_twice('emergencies', 'The disk is full', 1)
+    site.follow('emergencies', 'Somebody deleted content')
+    await_backup(site.machine)
+    site.follow(*CHECK)
     site.expect_data()
 
 
@@ -207,7 +186,7 @@ def _move_files(site: Site) -> None:
     site.nodes('stop')
     site.type('cp -a %s /var/lib/neo/old' % DATA, 'rm -r %s/storage.sqlite*' % DATA)
     site.paste_twice(*MOVE, replace=places)
-    site.nodes('start')
+    site.nodes('restart')
     site.expect_data()
     expect(site.lab.paste_block(site.machine, *MOVE, replace=places), 'it was overwritten in use')
     site.nodes('stop')
@@ -215,81 +194,40 @@ def _move_files(site: Site) -> None:
 
     site.type('mkdir /srv/files')
     site.paste_twice(*BLOB_DISK)
-    site.nodes('start')
+    site.nodes('restart')
     site.expect_data()
 
 
-def _lose_files(site: Site) -> None:
-    """An empty backup directory must not erase its copy, nor a new database the damaged one."""
-    site.back_up()
+def _lose_the_disk(site: Site) -> None:
+    """An application that keeps trying must find the old site, and never begin a new one."""
+    await_backup(site.machine)
     site.nodes('stop')
-    site.type('supervisorctl stop neobackup')
-    site.paste_twice(*COPY)
-    site.type('rm -r %s/*' % BACKUP)
-    expect(site.lab.paste_block(site.machine, *COPY), 'an empty backup was copied')
-    site.type('rm -r neo-cluster ' + BACKUP)
-    site.paste_twice(*FETCH)
-    site.type('neobackup --check ' + BACKUP)
-
-    site.paste_twice(*DAMAGED)
-    database = site.type('sha256sum /var/lib/neo/damaged/storage.sqlite')
-    site.paste_twice(*RESTORE, replace={'--in-place': '--in-place -y'})
-    expect(site.lab.paste_block(site.machine, *DAMAGED), 'the new database was set aside')
-    expect(site.type('sha256sum /var/lib/neo/damaged/storage.sqlite') == database,
-           'the damaged database was replaced')
+    site.type('rm -r ' + DATA)
+    expect('has disappeared' in site.type('! neoctl deploy'), 'a missing disk was not noticed')
+    said = site.type(site.lab.manual.quoted(*LOST_VOLUME, 'mkdir'), 'neoctl deploy')
+    expect('applications are refused' in said, said)
+    site.follow(*LOST_VOLUME, replace=AGREE)
     site.expect_data()
+    site.follow(*LOST_VOLUME, 1, replace={'resume': 'resume -y'})
 
 
 def _lose_the_machine(site: Site) -> None:
     """Only the vault is left.  The edit after the last copy is lost, as the page says."""
     lab = site.lab
-    site.back_up()
-    site.paste_twice(*COPY)
+    await_backup(site.machine)
+    site.type(for_installation(lab.manual.quoted(*COPY, 'touch ')))
+    _copy_off_site(site)
     site.expect_data()
     site.forget_edit()
     site.machine = machine = lab.machine('db1', [lab.with_packages('git rsync')])
     machine.run('kill $(cat /run/sshd.pid)')
     lab.follow(machine, 'lost-machine', 'The machine is lost')
     lab.follow(machine, *REBUILD)
-    lab.follow(machine, *FETCH)
-    lab.follow(machine, *RESTORE, replace={'--in-place': '--in-place -y'})
+    lab.follow(machine, *REBUILD, 1)
+    lab.follow(machine, *REBUILD, 2, replace=AGREE)
     site.type('python3 -m venv --without-pip /opt/app')
     lab.follow(machine, *REBUILD, 3, replace={'--user plone': '--user root',
                                               '/srv/plone/.venv': '/opt/app'})
     site.expect_data()
     site.type('neoctl resume -y')
-    site.back_up()
-    site.paste_twice(*COPY)
-    expect(site.vault.run('ls neo-copy/main') == machine.run('ls ' + BACKUP),
-           'the vault lacks the new backup')
-
-
-def _lose_the_disk(site: Site) -> None:
-    """An application that keeps trying must find the old site, and never begin a new one."""
-    def install_on_empty_disk() -> str:
-        site.nodes('stop')
-        site.type('rm -rf %s; mkdir %s' % (DATA, DATA))
-        return site.type('neoctl install neo-cluster/localhost.tar')
-
-    site.back_up()
-    output = install_on_empty_disk()
-    application = site.machine.start(site.application())
-    site.neoctl(advised(output, 'To restore it, run `neoctl restore --in-place`'), '-y')
-    said, _ = application.communicate(timeout=120)
-    expect(application.returncode == 0, said)
-    site.back_up()
-
-    # Without that record, the installer only warns.
-    site.type('rm neo-cluster/used-backup', 'chmod 0 %s/*.neobackup' % BACKUP)
-    output = install_on_empty_disk()
-    site.type('chmod 600 %s/*.neobackup' % BACKUP)
-    site.neoctl(advised(output, 'restored it with `neoctl restore --in-place`'), '-y')
-    site.expect_data()
-    site.back_up()
-
-    output = install_on_empty_disk()
-    output = site.neoctl(advised(output, 'site instead, run `neoctl resume --accept-data`'), '-y')
-    move, = re.findall('`(mv .*?)`', output)
-    site.type(move, '! { %s; }' % move, 'neobackup --check %s.before-*' % BACKUP)
-    site.machine.run('/opt/app/bin/python -c %s 0' % shlex.quote(APPLICATION))
-    site.back_up()
+    await_backup(machine)

@@ -205,6 +205,14 @@ class Lab:
                         hashlib.sha256(data).hexdigest()))
         return cached('debs', downloads.name, build)
 
+    def shared_backup(self) -> dict[str, Path]:
+        """Return the `disks` of machines that share the backup's directory."""
+        self.substitute('/srv/backup is a bind mount, instead of NFS')
+        path = self.directory / 'shared-backup'
+        path.mkdir(exist_ok=True)
+        path.chmod(0o755)
+        return {'/srv/backup': path}
+
     # -- commands ---------------------------------------------------------------------------------
     def adapt(self, commands: Sequence[str], replace: dict[str, str] | None = None) -> list[str]:
         """Replace texts in commands, and note that. Each text must occur."""

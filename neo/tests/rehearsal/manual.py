@@ -95,6 +95,12 @@ def is_for_container(script: str) -> bool:
     return bool(re.search('docker|STACK', script))
 
 
+def for_installation(command: str) -> str:
+    """Make the changes that the guide's first page lists."""
+    command = re.sub('docker exec (-it )?NEO ', '', command)
+    return re.sub(r'\b1000\b', 'neo', command).replace('STACK', 'main')
+
+
 def sides(diff: str) -> tuple[str, str]:
     """Return the text before a diff, and the text after it."""
     lines = diff.splitlines(keepends=True)

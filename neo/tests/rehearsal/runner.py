@@ -16,13 +16,13 @@ PARTS = {
     'zeo': 'zeo:rehearse',
     'install': 'story:install',
     'machines': 'story:machines',
-    'upgrade': 'story:upgrade',
-    'sites': 'story:sites',
+    'upgrade': 'upgrades:into_servers',
+    'upgrade-one': 'upgrades:one_machine',
+    'upgrade-daemons': 'upgrades:as_daemons',
     'restore': 'story:restore',
     'disaster': 'disaster:disaster',
     'lives': 'lives:rehearse',
     'mishaps': 'mishaps:mishaps',
-    'growth': 'mishaps:growth',
     'guide': 'guide:rehearse',
     'short': 'story:short',
     'bare': 'bare:rehearse',
@@ -36,7 +36,7 @@ PARTS = {
     'zeo-systemd': 'zeo_systemd:rehearse',
 }
 ALL = [part for part in PARTS if part != 'short']       # most other parts begin with it
-LOGS = 'tail -n 25 /var/log/neo/*.log /var/log/supervisor/{zope,neobackup}*.log'
+LOGS = 'tail -n 25 /var/log/neo/*.log /var/log/supervisor/{zope,neo}*.log'
 
 
 class Result(NamedTuple):

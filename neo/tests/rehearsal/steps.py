@@ -1,9 +1,11 @@
 """A Plone site with traffic, and the steps that several parts of the story share."""
+import json
 import re
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
+from typing import Any
 
 from . import plone
 from .cache import Failure
@@ -19,6 +21,20 @@ RESTART = 'systemctl restart zope'
 BACKUP = '/srv/backup/main'
 
 
+def await_backup(machine: Machine) -> None:
+    """Wait until the cluster reports a backup of its present last transaction."""
+    def summary() -> Any:
+        return json.loads(machine.run('neoctl --json print summary'))
+
+    def is_saved() -> None:
+        backup = summary()['backup']
+        if not backup or (backup['tid'] or '') < last_tid:
+            raise Failure('the backup lacks %s: %s' % (last_tid, backup))
+
+    last_tid = json.loads(machine.run('neoctl --json print ids'))['last_tid']
+    wait_until(is_saved)
+
+
 class Site:
     """`zope` is Zope's machine, on which the operator works too."""
 
@@ -27,7 +43,7 @@ class Site:
 
     def create(self, hosts: Sequence[str]) -> None:
         for host in hosts:
-            self.lab.machine(host)
+            self.lab.machine(host, disks=self.lab.shared_backup())
 
     def lose(self, hosts: Sequence[str]) -> None:
         """Cut the power: peers get no notice that their connections are gone."""
@@ -62,8 +78,7 @@ class Site:
         if connect != self.lab.manual.block('applications', 'With a bundle'):
             raise Failure('the pages install and applications connect Zope differently')
         self.migrate(self.lab.manual, connect)
-        self.expect_honest_backup_status()
-        self.back_up()
+        self.expect_backup()
         self.expect_ok()
 
     def migrate(self, manual: Manual, connect: list[str]) -> None:
@@ -112,25 +127,9 @@ class Site:
                 raise Failure('`%s` on %s lacks `%s`:\n%s' % (command, host, pattern, output))
         wait_until(matches)
 
-    def expect_honest_backup_status(self, host: str = HOSTS[-1]) -> None:
-        machine = self.lab.machines[host]
-        status, summary = machine.attempt(self._status_command())
-        listing = machine.attempt('neobackup --list ' + BACKUP)[1]
-        if status == 0 and 'from 0x' not in listing:
-            raise Failure('monitoring says\n%sbut there is no backup:\n%s' % (summary, listing))
-
-    def back_up(self, host: str = HOSTS[-1], directory: str = BACKUP) -> None:
-        """Run the nightly backup now, and wait until it covers all that is committed so far."""
-        self.lab.substitute('a backup is started by hand, instead of waiting for the night')
-        start = self.on(host, 'date -u "+%F %T"').strip()
-        self.on(host, self.lab.manual.quoted('backups', 'Back up and restore',
-                                             'supervisorctl restart neobackup'))
-
-        def is_written() -> None:
-            listing = self.lab.machines[host].run('neobackup --list ' + directory)
-            if max(re.findall(r'last written (\S+ \S+)', listing), default='') < start:
-                raise Failure('the backup has not run:\n' + listing)
-        wait_until(is_written)
+    def expect_backup(self, host: str = HOSTS[-1]) -> None:
+        """Wait until the backup has all that is committed so far."""
+        await_backup(self.lab.machines[host])
 
     def finish(self, hosts: Sequence[str] = HOSTS) -> None:
         """Verify the ledger through a Zope that has nothing in its caches."""

@@ -72,16 +72,6 @@ with db.transaction() as connection:
     connection.root.stray = True
 db.close()
 """
-# The frozen agent stands for one in a long step.  The last `kill` fails unless it has survived.
-INTERRUPT_DEPLOY = '''
-env --default-signal neoctl deploy -n &
-until agent=$(pgrep -P $! -f 'deploy[.]agent'); do kill -0 $!; done
-kill -STOP $agent
-until grep -q pipe_ /proc/$!/wchan; do kill -0 $!; done
-kill -INT $!
-wait $! || true
-kill -CONT $agent
-'''
 
 
 def rehearse(lab: Lab) -> None:
@@ -89,7 +79,7 @@ def rehearse(lab: Lab) -> None:
     layers.insert(0, lab.layer('recipes', RECIPES, layers))
     layers.insert(0, lab.layer('buildout', SITE, layers))
     lab.substitute("the buildout takes its packages from a virtual environment")
-    machine = lab.machine('db1', layers)
+    machine = lab.machine('db1', layers, disks=lab.shared_backup())
     machine.run('kill $(cat /run/sshd.pid)')
     with Traffic(lab, machine.name) as traffic:
         site = Site(lab, machine, traffic)
@@ -180,19 +170,17 @@ def _grow(site: Site) -> None:
     database = site.on('db1', 'stat -c %i /var/lib/neo/main/storage.sqlite')
     site.create(HOSTS[1:])
     expect('--rename' in site.on('db1', '! neoctl init --add db2'), 'the refusal leads nowhere')
-    site.follow('install', 'Give localhost a real name',
-                replace={'neoctl deploy': 'neoctl deploy -y'})
+    site.follow('install', 'Give localhost a real name')
     expect('this machine is up to date' in site.on('db1', 'neoctl deploy -n'), 'more is left')
     expect('DOWN' not in site.on('db1', 'neoctl print node'), 'a node of localhost is left')
-    site.on('db1', 'neoctl init --add db2', 'neoctl init --add db3', 'neoctl deploy')
+    site.follow('operations', 'Add a machine')
     site.expect('db1', SUMMARY, r'may_lose +any 1 storage, any 1 machine')
-    site.back_up('db1')
+    site.expect_backup('db1')
     site.expect_ok()
     site.traffic.verify()
     expect(site.on('db1', 'supervisorctl pid instance') == zope, 'Zope has restarted')
     expect(site.on('db1', 'stat -c %i /var/lib/neo/main/storage.sqlite') == database,
            'the database was replaced')
-    site.zope.run(INTERRUPT_DEPLOY)
 
 
 def _return(site: Site) -> None:

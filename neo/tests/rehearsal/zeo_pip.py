@@ -111,11 +111,14 @@ def rehearse(lab: Lab) -> None:
 def _move(site: Site) -> None:
     *prepare, stop, move = site.lab.manual.block(*MOVE)
     site.type(prepare)
+    expect('--zeo-conf' in site.on('db1', '! ' + move), 'a script has guessed the file')
+    move += ' --zeo-conf /srv/plone/zeo.conf'
     expect('Do not switch yet' in site.on('db1', '! ' + move), 'ZEO is running')
     site.on('db1', 'neoctl set keep-history all', 'chmod o-x ' + INSTANCE)
     site.traffic.check()
     with site.traffic.outage():
-        output = site.on('db1', stop, 'cd /tmp; ' + move, '! test -e /tmp/neo-cluster')
+        expect('With --dir' in site.on('db1', 'cd /tmp; ! ' + move), 'it begins another site')
+        output = site.on('db1', stop, move, '! test -e /tmp/neo-cluster')
         expect('which is `all`' in output and 'monitoring cannot see' in output, output)
         output = site.on('db1', 'chmod o+x ' + INSTANCE, move)
         expect('Monitoring warns if' in output, output)

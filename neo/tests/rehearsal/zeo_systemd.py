@@ -11,7 +11,6 @@ from .zeo import BUILDOUT as PLONE_BUILDOUT
 from .zeo import CHECK, COMMIT_TO_ZEO, CONFIGURATION, MOVE, RETURN, SUMMARY, storage_wrapper
 
 SYSTEMCTL = {'supervisorctl': 'systemctl'}
-HAS_BACKED_UP_SINCE_BOOT = 'journalctl -b -u neobackup | grep Finished'
 # The site pins an older ZODB than NEO's own.
 VERSIONS = '[versions]\nZODB = 6.3\nZope = 6.2\n\n'
 BUILDOUT = VERSIONS + PLONE_BUILDOUT.replace('offline = true\n', '').replace(
@@ -76,11 +75,11 @@ class Site:
 
 
 def _go_back(site: Site) -> None:
-    """The only edit after the backup is removed, and so can be made again."""
-    site.guest.type('systemctl start neobackup')
+    """The only edit after the chosen point is removed, and so can be made again."""
+    last_tid = site.guest.run('neoctl print ids').partition('last_tid = ')[2].split()[0]
     site.expect_serving()
     site.guest.type('systemctl stop instance')
-    output = site.guest.type('neoctl restore --in-place -y')
+    output = site.guest.type('neoctl restore --in-place -y --at ' + last_tid)
     expect('is rolled back and compared' in output, output)
     site.forget_edit()
     site.guest.type('systemctl start instance')
@@ -101,7 +100,6 @@ def rehearse(lab: Lab) -> None:
     guest.type('systemctl disable zeo')
     guest.shut_down()
     guest.boot()
-    guest.wait_for(HAS_BACKED_UP_SINCE_BOOT)    # or that backup might get the edit to be removed
     site.expect_serving()
     summary = guest.type(SUMMARY)
     expect('keep-history 7 days, collect-every 1 day' in summary, summary)

@@ -19,7 +19,7 @@ PAGE = 'lost-machine'
 REBUILD = PAGE, 'Rebuild a site with a container'
 (IMAGE, SWARM_SECRET, COMPOSE_SECRET, FETCH, KEY_FILES, KEY_SECRETS, SWARM_DEPLOY, COMPOSE_DEPLOY,
  RESTORE, RESUME) = range(10)       # its blocks
-BUCKET = backups.PAGE, 'Back up the container into a bucket'
+BUCKET = backups.PAGE, 'Back up into a bucket'
 LAST_MINUTE = 65.0      # seconds: the backup's interval, and the time that it takes to upload
 SAVE_IMAGES = '''[ -e images.tar ] || docker save -o images.tar \
 $(docker images --format {{.Repository}}:{{.Tag}} | grep -v -e ^neo: -e '<none>')'''

@@ -1,0 +1,151 @@
+"""An installation of the previous release takes each of the two ways in the file UPGRADE."""
+import re
+
+from ..releases import PREVIOUS_COMMIT, PREVIOUS_RELEASE
+from . import guide
+from .debian_12 import Debian12
+from .lab import Lab, wait_until
+from .machine import Machine
+from .manual import for_installation
+from .mishaps import expect
+from .steps import BACKUP, HOSTS, INSTALLATION, Site, await_backup, open_site
+
+BEGIN = 'UPGRADE', 'Installations of NEO 2.9'
+DAEMONS = 'UPGRADE', 'Keep the daemons of an installation'
+SERVERS = 'UPGRADE', 'Turn an installation into neoservers'
+SUMMARY = 'neoctl print summary'
+DATABASE = 'stat -c %i /var/lib/neo/main/storage.sqlite'
+FILES = 'find /etc/neo /etc/supervisor neo-cluster -type f -exec sha256sum {} + 2>&1 | sort'
+
+
+def into_servers(lab: Lab) -> None:
+    """Three machines on Debian 12.  The servers go back to the previous release, until the cluster
+    is finalized."""
+    debian = Debian12(lab)
+    with open_site(lab, debian.plone_layers) as site:
+        _install_previous_release(site)
+        debian.get_newer_pythons(site)
+        site.follow(*BEGIN)
+        _expect_refusals(site.zope, 'deploy', 'init --add db4',
+                         'install neo-cluster/application.tar')
+        databases = [site.on(host, DATABASE) for host in HOSTS]
+        site.follow(*SERVERS)
+        _expect_refusals(site.zope, 'deploy', 'install neo-cluster/application.tar')
+
+        deploy, install = lab.manual.block(*SERVERS, 2)
+        with site.traffic.outage():
+            site.on('zope', 'supervisorctl stop zope', lab.manual.quoted(*SERVERS, 'mv -T /etc'))
+            for host in HOSTS:
+                lab.follow(lab.machines[host], *SERVERS, 1)
+            site.on('zope', deploy)
+            debian.keep_old_zope(site, install)
+            site.on('zope', 'supervisorctl start zope')
+        site.traffic.verify()
+        expect([site.on(host, DATABASE) for host in HOSTS] == databases, 'a database is new')
+        release = site.zope.run('neoctl --version').split()[-1]
+        _expect_servers(site, release)
+        debian.move_zope(site)
+
+        site.follow('upgrades', 'Downgrade an installation')
+        _expect_servers(site, PREVIOUS_RELEASE)
+        site.follow('upgrades', 'Upgrade an installation')
+        _expect_servers(site, release)
+        site.on('db1', 'neoctl finalize -y')
+        said = site.on('zope', '! neoctl deploy --downgrade')
+        expect('the cluster is finalized' in said, said)
+        site.finish()
+
+
+def one_machine(lab: Lab) -> None:
+    """A site on localhost, without Plone, becomes a server."""
+    lab.publish(PREVIOUS_COMMIT)
+    site = guide.Site(lab)
+    machine = site.machine
+    site.type(*lab.manual_of(PREVIOUS_COMMIT).block(*guide.START))
+    site.connect_application()
+    _back_up_with_previous_release(machine)
+    site.expect_data()
+    lab.publish(lab.commit)
+    lab.follow(machine, *BEGIN)
+    _expect_refusals(machine, 'deploy', 'install neo-cluster/localhost.tar', 'uninstall --force',
+                     'restore --in-place', 'replace-zeo /srv --backup /srv/backup')
+
+    database = site.type(DATABASE)
+    lab.follow(machine, *SERVERS, replace={'db1 db2 db3': 'localhost'})
+    lab.follow(machine, *SERVERS, 1)
+    lab.follow(machine, *SERVERS, 2, replace={'--user zope': '--user root', '/opt/zope': '/opt/app'})
+    site.expect_data()
+    expect(site.type(DATABASE) == database, 'the database is new')
+    _expect_continued_backup(lab, machine)
+    wait_until(lambda: machine.run(SUMMARY + ' | grep "^release  *3"'))
+
+
+def as_daemons(lab: Lab) -> None:
+    """Three machines keep their daemons, and renew a certificate.  No request fails."""
+    with open_site(lab) as site:
+        _install_previous_release(site)
+        site.follow(*BEGIN)
+        lab.substitute('each machine gets a copy of the checkout, because it has no git')
+        for host in HOSTS:
+            machine = lab.machines[host]
+            site.on('zope', 'scp -qr neo %s:' % host)
+            lab.follow(machine, *DAEMONS)
+            site.expect(host, SUMMARY, 'any 1 machine')
+            lab.follow(machine, *DAEMONS, 1)
+            site.traffic.check()
+        backup_machine = lab.machines[HOSTS[-1]]
+        lab.follow(backup_machine, *DAEMONS, 2)
+        site.traffic.check()
+        _expect_continued_backup(lab, backup_machine)
+        site.on(HOSTS[-1], 'runuser -u $(cut -d " " -f 6- /etc/cron.d/neo | sed "s/ / -- /")')
+        for host in HOSTS:
+            site.expect(host, 'grep "release [0-9]" /var/log/neo/master.log | tail -n 1', ' 3\\.')
+
+        certificate = site.on('db1', 'sha256sum /etc/neo/node.crt')
+        site.follow(*DAEMONS, 3)
+        expect(site.on('db1', 'sha256sum /etc/neo/node.crt') != certificate, 'it was not renewed')
+        site.on('zope', '/opt/zope/bin/pip install --quiet ./neo')
+        site.finish()
+
+
+def _install_previous_release(site: Site) -> None:
+    """Install it by its own manual."""
+    lab = site.lab
+    manual = lab.manual_of(PREVIOUS_COMMIT)
+    lab.publish(PREVIOUS_COMMIT)
+    site.create(HOSTS)
+    site.type(manual.block(*INSTALLATION))
+    site.migrate(manual, manual.block(*INSTALLATION, 1))
+    _back_up_with_previous_release(lab.machines[HOSTS[-1]])
+    site.expect_ok()
+    lab.publish(lab.commit)
+
+
+def _back_up_with_previous_release(machine: Machine) -> None:
+    machine.run('supervisorctl restart neobackup')
+    wait_until(lambda: machine.run('neobackup --list %s | grep "from 0x"' % BACKUP))
+
+
+def _expect_refusals(machine: Machine, *commands: str) -> None:
+    before = machine.run(FILES)
+    for command in commands:
+        status, said = machine.attempt('neoctl ' + command)
+        expect(status and DAEMONS[1] in said and SERVERS[1] in said, said)
+    # The bundles of a new directory are written again, but with the same content.
+    expect(machine.run(FILES) == before, 'a refused command has changed files')
+
+
+def _expect_servers(site: Site, release: str) -> None:
+    for host in HOSTS:
+        log = site.on(host, 'grep "release [0-9]" /var/log/supervisor/neoserver.log | tail -n 3')
+        expect(log.count(' ' + release) == 3, '%s does not run NEO %s' % (host, release))
+    site.traffic.check()
+    _expect_continued_backup(site.lab, site.lab.machines[HOSTS[0]])
+
+
+def _expect_continued_backup(lab: Lab, machine: Machine) -> None:
+    """The first branch, which the previous release has begun, has all commits."""
+    await_backup(machine)
+    check, = lab.manual.block('backups', 'Verify a backup')
+    said = lab.type(machine, [for_installation(check), 'ls ' + BACKUP])
+    expect('branch 1 equals cluster main' in said and not re.search('earlier-|0002-', said), said)
