@@ -56,6 +56,7 @@ def run(options: Options) -> list[str]:
         variables = _new_variables(options)
     else:
         variables = _changed_variables(options)
+        site.check_secrets(directory, variables)
     if options.backup is not None:
         variables = _with_backup(variables, options.backup)
     site.check_backup(variables)

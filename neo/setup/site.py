@@ -81,6 +81,15 @@ def check_backup(variables: Variables) -> None:
                          ' share')
 
 
+def check_secrets(directory: Path, variables: Variables) -> None:
+    """New ones would fit neither the running site nor its backup."""
+    needed = [SECRET, BACKUP_KEY] if variables.has_bucket else [SECRET]
+    for name in needed:
+        if not exists(directory / name):
+            raise UsageError('%s is missing: copy it from %s on one of the machines'
+                             % (directory / name, ETC))
+
+
 def missing_credentials(directory: Path) -> list[str]:
     """Return the keys of the AWS configuration that have not been filled in."""
     path = directory / AWS
@@ -99,7 +108,8 @@ def write_bundles(directory: Path) -> Variables:
     """Write all that follows from the site's files, and return its variables."""
     variables = read_variables(directory)
     check_backup(variables)
-    files = _site_files(directory, variables)
+    check_secrets(directory, variables)
+    files = _site_files(directory)
     secrets = decoded(str(directory / SECRET), files[SECRET])
     bundles = [_machine_bundle(variables, files, secrets, host) for host in variables.hosts]
     bundles.append(_application_bundle(variables, secrets, has_buckets=AWS in files))
@@ -110,18 +120,13 @@ def write_bundles(directory: Path) -> Variables:
     return variables
 
 
-def _site_files(directory: Path, variables: Variables) -> dict[str, bytes]:
+def _site_files(directory: Path) -> dict[str, bytes]:
     """Return the files that each machine gets."""
     files = {}
     for path in sorted(directory.iterdir()):
         is_generated = path.suffix == '.tar' or path.name == NEOCTL_CONF
         if path.is_file() and FILE_NAME.fullmatch(path.name) and not is_generated:
             files[path.name] = path.read_bytes()
-    needed = [SECRET, BACKUP_KEY] if variables.has_bucket else [SECRET]
-    for name in needed:
-        if name not in files:           # a new one would fit neither the site nor its backup
-            raise UsageError('%s is missing: copy it from %s on one of the machines'
-                             % (directory / name, ETC))
     return files
 
 

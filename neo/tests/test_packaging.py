@@ -159,17 +159,6 @@ def test_no_link_to_a_directory(tmp_path: Path) -> None:
     assert [path for path in paths if path.is_symlink() and path.is_dir()] == []
 
 
-@pytest.mark.parametrize('directory', ['systemd', 'supervisor', 'logrotate'])
-def test_deploy_has_the_service_files_of_bundles(directory: str) -> None:
-    """They are copies, because `cp -r deploy/systemd/. /etc/systemd/system/` would copy links."""
-    names = files(FILES, directory)
-    assert files(ROOT / 'deploy', directory) == names
-    for name in names:
-        copy = ROOT / 'deploy' / name
-        assert not copy.is_symlink()
-        assert copy.read_text() == (FILES / name).read_text()
-
-
 @pytest.mark.parametrize('python', ['3.13', '3.14', '3.15'])
 def test_all_dependencies_are_pinned(python: str) -> None:
     for name in 'boto3', 'pymysql', 'MySQLdb':          # their metadata is read

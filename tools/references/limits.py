@@ -4,7 +4,6 @@ from neo.cluster.formatting import size_text
 from neo.configuration import certificates
 from neo.master.serving.commit import oids
 from neo.protocol import limits, types
-from neo.setup.bundles import settings
 
 from .tables import table, with_tables
 
@@ -61,7 +60,6 @@ CLUSTER = [
     ('Length of a cluster, node or host name', count(limits.MAX_NAME)),
     ('Length of a `topology` label', count(limits.MAX_MACHINE)),
     ('Length of the name in a certificate', count(certificates.MAX_NAME)),
-    ('All files in `neo-cluster/settings`', size(settings.MAX_SIZE)),
 ]
 PEERS = [
     ('Clients per cluster',

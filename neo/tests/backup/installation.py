@@ -114,8 +114,4 @@ def undoing(said: str) -> list[str]:
 
 def job_options(words: list[str]) -> list[str]:
     """Return what this command line of neoctl passes to the job."""
-    passed: list[str] = []
-    command = command_of(*words)
-    assert command.in_place
-    command.replace_with_consent(lambda request, arguments: passed.extend(arguments), 'test')
-    return passed
+    return list(command_of(*words).job_arguments())

@@ -8,15 +8,13 @@ from neo.admin.own_server import why_not_up_to_date
 from neo.cluster.balancing.topology import default_replicas
 from neo.cluster.monitoring import health, summary
 from neo.cluster.monitoring.may_stop import why_not_stop
-from neo.cluster.monitoring.problems import BYPASSED
 from neo.cluster.notes.bitmaps import BITS, bitmap, members
 from neo.cluster.notes.declared import LiftedFloor
 from neo.cluster.table import floor
 from neo.cluster.table.partition_table import PartitionTable
 from neo.commands.summary import summary_lines
 from neo.protocol.limits import MAX_PARTITIONS, NOTE_NUMBERS
-from neo.protocol.types import NO_PACK, Address, Cell, CellState, Cut, Floor, NodeKind, Table
-from neo.setup.install import restarts
+from neo.protocol.types import NO_PACK, Address, Cell, CellState, Cut, Floor, Table
 
 from .test_health import described
 
@@ -167,26 +165,3 @@ def test_a_rolling_update_waits_at_the_floor(away: str, why: str | None) -> None
     for id in 'M1', 'S1':
         change(description, id, address=Address('db1', 10000))
     assert why_not_up_to_date(description, 'db1') == why
-
-
-# -- restarts by the installer --------------------------------------------------------------------
-def nodes_of(description: Any, ids: str) -> list[Any]:
-    return [node for node in description.nodes if node.id in ids.split()]
-
-
-def test_a_machine_with_two_of_three_copies_restarts_only_with_a_pause() -> None:
-    description = site()
-    one, two = nodes_of(description, 'S1'), nodes_of(description, 'S1 S2')
-    assert not restarts.pauses(description, one)
-    assert restarts.obstacle(description, one, may_pause=False) is None
-    assert restarts.pauses(description, two) == {
-        NodeKind.STORAGE: 'some data has only one copy on other machines'}
-    assert 'commits would wait' in str(restarts.obstacle(description, two, may_pause=False))
-    assert restarts.obstacle(description, two, may_pause=True) is None
-
-
-def test_a_restart_does_not_count_on_a_bypassed_storage() -> None:
-    description = site(behind='S3')
-    change(description, 'S3', problems=(BYPASSED.problem(seconds=15),))
-    why = restarts.obstacle(description, nodes_of(description, 'S1'), may_pause=True)
-    assert 'commits would wait' in str(why)

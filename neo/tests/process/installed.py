@@ -1,19 +1,12 @@
-"""A host with its own /etc, /run and /var and a real supervisor, for `neoctl install`.
-
-It has no sshd, so `ask` runs a request of deploy's agent directly.
-"""
-import json
+"""A host with its own /etc, /run and /var and a real supervisor, for `neoctl install`."""
 import os
 import signal
 import sys
 from functools import partial
 from pathlib import Path
 from tempfile import mkdtemp
-from typing import Any
 
 from ...local.process import Process
-from ...setup.changes import changing_machine
-from ...setup.deploy.agent import Agent
 from ..daemons import wait_for
 from ..network import RESOLVER, ROOT, Host
 
@@ -61,26 +54,6 @@ class Machine:
         assert process.wait(TIMEOUT) == status, process.log()
         return str(process.log())
 
-    def ask(self, request: str, *arguments: Any) -> Any:
-        process = self.start(__name__, request, json.dumps(arguments))
-        assert process.wait(TIMEOUT) == 0, process.log()
-        return json.loads(process.log().splitlines()[-1])
-
-    def pid_of(self, service: str) -> int:
-        process = self.start('supervisor.supervisorctl', '-c', '/etc/supervisord.conf', 'pid',
-                             'neo:' + service)
-        assert process.wait(TIMEOUT) == 0, process.log()
-        return int(process.log())
-
-    def read(self, name: str) -> str:
-        return (self.root / 'etc/neo' / name).read_text()
-
     def close(self) -> None:
         self._supervisor.signal(signal.SIGTERM)         # it stops the nodes first
         self._supervisor.wait()
-
-
-def main() -> None:
-    _, request, arguments = sys.argv
-    with changing_machine() as scratch:
-        print(json.dumps(getattr(Agent(scratch), request)(*json.loads(arguments))))

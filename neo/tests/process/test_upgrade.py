@@ -9,7 +9,6 @@ import ZODB
 
 from ... import __version__
 from ...protocol.versions import PREAMBLE_SIZE, PRESENT
-from ...setup.deploy.agent import older_applications
 from ..daemons import Cluster, wait_for
 from ..former import PREVIOUS, Releases
 from .clients import Bank
@@ -79,7 +78,6 @@ def test_node_by_node(seed: int, mysql: list[int] | None) -> None:
         wait_for(lambda: versions(cluster) == {
             'M': {PRESENT}, 'S': {PRESENT}, 'A': {PRESENT}, 'C': {PREVIOUS, PRESENT}},
             'the primary tells which clients are older')
-        assert older_applications(cluster.describe())
         for daemon in rnd.sample(cluster.daemons, len(cluster.daemons)):
             go_back(cluster, releases, daemon, kill=bool(seed))
             clients.wait_everybody()

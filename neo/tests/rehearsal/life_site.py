@@ -1,5 +1,4 @@
 """One machine without Plone, on which an operator backs up, restores, and asks for past states."""
-import re
 import shlex
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
@@ -10,13 +9,11 @@ import ZODB
 from ZODB.FileStorage import FileStorage
 
 from .disaster import WITH_AWS, fill_in_credentials
-from .guide import BACKUP, DATA, RESTORE
-from .lab import Lab, wait_until
+from .guide import BACKUP, DATA, LOST_VOLUME, START
+from .lab import Lab
 from .mishaps import expect, neoctl
+from .steps import await_backup
 
-START = 'try-it', '1. Start a cluster'
-LOG = '/var/log/supervisor/neobackup-stdout*'
-CLEAR = 'truncate -cs0 ' + LOG  # `supervisorctl clear` skips a stopped program
 TIMEOUT = 120                   # seconds for a command whose output is read line by line
 # Prints the state that it finds.  Then commits each number that it reads, and prints the tid.
 APPLICATION = '''
@@ -70,8 +67,7 @@ class Site:
     def __init__(self, lab: Lab, name: str) -> None:
         self._lab = lab
         self.machine = lab.machine(name, [lab.with_packages('git')])
-        self._backup = BACKUP           # the arguments with which neobackup opens the latest one
-        self._has_bucket = False
+        self._backup = BACKUP           # the arguments with which neobackup opens it
 
     def say(self, text: str) -> None:
         self._lab.say('%s: %s' % (self.machine.name, text.strip().replace('\n', '\n' + ' ' * 12)))
@@ -84,7 +80,7 @@ class Site:
         self._connect_application()
 
     def install_with_bucket(self, url: str, endpoint: str) -> None:
-        self._has_bucket = True
+        self._backup = url + '/main --encryption-key /etc/neo/backup.key'
         *prepare, _ = self._lab.manual.block(*START)
         bucket = '%s --endpoint %s' % (url, endpoint)
         self.type(*[command.replace('/srv/backup', bucket) for command in prepare])
@@ -110,23 +106,10 @@ class Site:
         read_rest(process)
 
     def back_up(self) -> None:
-        self._lab.substitute('a backup is started by hand, instead of waiting for the night')
-        self.machine.run('supervisorctl stop neobackup; %s; supervisorctl start neobackup' % CLEAR)
-        log = self.wait_for_backup()
-        expect('the command failed' not in log, log)
-
-    def wait_for_backup(self) -> str:
-        """Return the log of the nightly backup, once that has finished."""
-        wait_until(lambda: self.machine.run('grep "next run at" ' + LOG), TIMEOUT)
-        log = self.machine.run('cat ' + LOG)
-        if self._has_bucket:
-            url = re.findall(r'(s3://\S+) has cluster main', log)[-1]
-            self._backup = url + ' --encryption-key /etc/neo/backup.key'
-        return log
+        await_backup(self.machine)
 
     def start_restore(self, words: list[str], on_terminal: bool = False) -> 'Popen[str]':
-        """Start neoctl with these arguments.  It ends by starting a backup."""
-        self.machine.run(CLEAR)
+        """Start neoctl with these arguments."""
         command = neoctl([*words, '-y'])
         if on_terminal:
             command = 'script -qec %s /dev/null' % shlex.quote(command)
@@ -135,8 +118,8 @@ class Site:
 
     def replace_disk(self) -> None:
         """Lose the database, and follow the manual up to the restore."""
-        *create, _ = self._lab.manual.block(*RESTORE)
-        self.type('supervisorctl stop "neo:*"', 'rm -r ' + DATA, *create)
+        self.type('supervisorctl stop neoserver', 'rm -r ' + DATA,
+                  self._lab.manual.quoted(*LOST_VOLUME, 'mkdir'), 'neoctl deploy')
 
     def listing(self) -> str:
         return self.machine.run(self._neobackup('--list'))

@@ -42,7 +42,7 @@ class Life:
         self._edit()
         self._back_up()
         events: list[Callable[[], bool]] = [
-            *[self._edit] * 7, self._back_up, self._idle, self._pack, self._truncate,
+            *[self._edit] * 7, self._back_up, self._pack, self._truncate,
             self._restore_by_time, self._restore_by_tid, self._undo, self._lose_disk]
         self._random.shuffle(events)
         while events:
@@ -76,11 +76,6 @@ class Life:
         self.model.back_up()
         self._note('backup')
         return True
-
-    def _idle(self) -> bool:
-        """The second backup has nothing to copy, and only records that time has passed."""
-        self._back_up()
-        return self._back_up()
 
     def _pack(self) -> bool:
         if len(self.model.intact) < 2:
@@ -123,6 +118,7 @@ class Life:
     def _lose_disk(self) -> bool:
         if len(self.model.tids) < 4:    # the lost cluster must have a past to ask about
             return False
+        self._back_up()                 # or the model would not know what survives
         self._site.replace_disk()
         self.model.lose_disk()
         self._undoing = None            # it names a branch of the lost cluster
@@ -161,7 +157,7 @@ class Life:
 
     def _finish_restore(self, target: Target, output: str, event: str) -> None:
         self._site.say(output)
-        self._site.wait_for_backup()
+        self._site.back_up()
         self.model.restore(target.state)
         self.restored.append(self.model.tids[target.state])
         self._resume(event)

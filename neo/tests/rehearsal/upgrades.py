@@ -73,7 +73,8 @@ def one_machine(lab: Lab) -> None:
     database = site.type(DATABASE)
     lab.follow(machine, *SERVERS, replace={'db1 db2 db3': 'localhost'})
     lab.follow(machine, *SERVERS, 1)
-    lab.follow(machine, *SERVERS, 2, replace={'--user zope': '--user root', '/opt/zope': '/opt/app'})
+    lab.follow(machine, *SERVERS, 2,
+               replace={'--user zope': '--user root', '/opt/zope': '/opt/app'})
     site.expect_data()
     expect(site.type(DATABASE) == database, 'the database is new')
     _expect_continued_backup(lab, machine)

@@ -16,7 +16,7 @@ from ..needs import CLUSTER, need, need_package, need_program, need_root
 PACKAGE = Path(__file__).resolve().parents[2]
 PRIVATE = '/etc', '/var/lib', '/var/log', '/var/cache', '/opt', '/usr/local'
 HOME = Path('/opt/scenario')            # an empty directory for the scenario's files
-BIN = '/opt/tested/bin'
+BIN = '/opt/neo/bin'            # it has this checkout, so the installer downloads nothing
 PROGRAMS = 'supervisord', 'supervisorctl', 'runzeo'
 SUPERVISOR = '''\
 [unix_http_server]
@@ -39,7 +39,7 @@ def play(scenario: Callable[[], None], scratch: Path) -> None:
     need_root()
     for program in 'unshare', 'ip':
         need_program(program)
-    for package in 'supervisor', 'ZEO', 'cryptography':
+    for package in 'supervisor', 'ZEO', 'cryptography', 'boto3':
         need_package(package)
     code = 'from %s import _boot; from %s import %s as scenario; _boot(%r); scenario()' % (
         __name__, scenario.__module__, scenario.__name__, str(scratch))
@@ -59,6 +59,7 @@ def shell(command: str, status: int = 0) -> str:
 
 def _boot(scratch: str) -> None:
     os.umask(0o022)
+    os.environ['AWS_EC2_METADATA_DISABLED'] = 'true'
     os.environ['PATH'] = BIN + ':/usr/sbin:/usr/bin:/sbin:/bin'
     shell('ip link set lo up && mount -t tmpfs none %s' % scratch)
     for place in PRIVATE:
@@ -67,7 +68,7 @@ def _boot(scratch: str) -> None:
               f' -o lowerdir={place},upperdir={own}/upper,workdir={own}/work')
     _install()
     shell('mount -t tmpfs -o mode=755 none /run && rm -rf /etc/neo /etc/supervisor /var/lib/neo'
-          ' && mkdir -p /etc/supervisor/conf.d /etc/logrotate.d %s' % HOME)
+          ' && mkdir -p /etc/supervisor/conf.d /var/log/supervisor %s' % HOME)
     for name in 'PYTHONPATH', 'NEO_CTL_FILE':
         os.environ.pop(name, None)
     os.chdir(HOME)
@@ -79,6 +80,7 @@ def _boot(scratch: str) -> None:
 def _install() -> None:
     """Give all users an environment with this checkout, wherever that is."""
     environment = Path(BIN).parent
+    shell('rm -rf %s' % environment)
     # The user neo may be unable to follow the links that lead to this Python, as those of pyenv.
     shell('%s -m venv --without-pip %s' % (Path(sys.executable).resolve(), environment))
     packages, = environment.glob('lib/*/site-packages')

@@ -20,7 +20,7 @@ def test_the_key_is_only_protected_while_the_previous_user_has_it(tmp_path):
     key = tmp_path / 'application.key'
     key.touch()
     owner = owned(key)
-    with pytest.raises(UsageError, match='user %s would lose the key' % owner):
+    with pytest.raises(UsageError, match='user %s would lose the secret' % owner):
         _check_same_user('root', owner, str(key))
     _check_same_user(owner, owner, str(key))
     _check_same_user(owner, 'root', str(key))       # after the advised chown

@@ -4,23 +4,12 @@ import os
 import shutil
 import subprocess
 import sys
-from collections.abc import Iterator
-from contextlib import chdir
 from pathlib import Path
 
 import pytest
 
 from ...configuration.conf_syntax import UsageError
-from ...scripts import neoctl
-from ...setup.bundles.bundle import Bundle
-from ...setup.bundles.release import Release
-from ...setup.bundles.writing import installer
-from ...setup.changes import Changes
-from ...setup.commands.replace_zeo import ReplaceZeo
-from ...setup.install.application import _plan_package, check_python
-from .test_deploy import parse_setup
-from .test_setup import bundle
-from .test_zeo_sites import buildout
+from ...setup.install.application import check_python
 
 ROOT = Path(__file__).parents[3]
 NEEDS_PYTHON = 'NEO needs Python 3.13 or later'
@@ -54,9 +43,6 @@ def test_commands_name_the_python_that_they_need(old_python: str, tmp_path: Path
     entry_point = 'from neo.scripts.start import neoctl; neoctl()'
     assert NEEDS_PYTHON in refusal(old_python, '-Bc', entry_point, PYTHONPATH=str(ROOT))
 
-    (tmp_path / 'install.pyz').write_bytes(installer())
-    assert NEEDS_PYTHON in refusal(old_python, tmp_path / 'install.pyz', 'db1.tar')
-
 
 @pytest.mark.release
 def test_an_old_environment_stays_until_there_is_a_newer_python(old_python: str,
@@ -71,43 +57,3 @@ def test_an_old_environment_stays_until_there_is_a_newer_python(old_python: str,
 
     subprocess.run([make_venv, tmp_path], env=os.environ | {'PYTHON': sys.executable}, check=True)
     check_python(python)
-
-
-# -- an application's interpreter -----------------------------------------------------------------
-@pytest.fixture
-def zopes_python(tmp_path: Path) -> str:
-    """An interpreter without NEO that claims to be Python 3.12."""
-    python = tmp_path / 'python'
-    python.write_text('#!%s -IS\nimport sys\nsys.version_info = 3, 12, 9\nexec(sys.argv[-1])\n'
-                      % sys.executable)
-    python.chmod(0o755)
-    return str(python)
-
-
-@pytest.fixture(scope='module')
-def application(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Bundle]:
-    with chdir(tmp_path_factory.mktemp('bundles')):
-        assert not neoctl.main(['init', 'localhost', '--backup', '/backup/first'])
-        yield bundle('application')
-
-
-def test_a_recorded_old_python_keeps_its_client(application: Bundle, zopes_python: str) -> None:
-    changes = Changes('record', application)
-    assert not _plan_package(application, zopes_python, changes)
-    assert 'Do not run `neoctl finalize` yet' in changes.notes[-1]
-
-
-def test_an_application_gets_no_release_older_than_2_9(application: Bundle) -> None:
-    older = application._replace(release=Release('2.8', 'digest', b'', ''))
-    with pytest.raises(UsageError, match='first upgrade to NEO 2.9'):
-        _plan_package(older, sys.executable, Changes('record', older))
-
-
-@pytest.mark.usefixtures('application')
-def test_a_site_on_an_old_python_stays_with_zeo(zopes_python: str, tmp_path: Path) -> None:
-    """Without the check of Python, the other backup directory would stop the command."""
-    site = tmp_path / 'site'
-    buildout(site, script='#!%s\n' % zopes_python)
-    options = parse_setup(['replace-zeo', str(site), '--backup', '/backup/second'])
-    with pytest.raises(UsageError, match=NEEDS_PYTHON):
-        ReplaceZeo(options).act()

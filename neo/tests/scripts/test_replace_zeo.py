@@ -1,5 +1,4 @@
 """What `neoctl replace-zeo` keeps of earlier runs, and of the operator's choices."""
-import json
 from contextlib import closing
 from pathlib import Path
 
@@ -9,9 +8,7 @@ import ZODB
 from ...cluster.monitoring import summary
 from ...configuration.conf_syntax import UsageError
 from ...protocol.packets import DescribeCluster, SetPolicy
-from ...scripts import neoctl
 from ...setup import zeo_record
-from ...setup.bundles.sites import read_site
 from ...setup.commands.replace_zeo import _copy, settings_to_make
 from ...simulation.simulation import Simulation
 from ..daemons import Cluster
@@ -47,33 +44,6 @@ def test_defaults_replace_no_choice(earlier: SetPolicy | None, option: str | Non
     assert settings_to_make(policies, DEFAULTS, option, is_given) == expected
 
 
-def test_a_run_from_elsewhere_finds_the_keys(tmp_path: Path,
-                                             monkeypatch: pytest.MonkeyPatch) -> None:
-    etc = tmp_path / 'etc'
-    first = tmp_path / 'root/neo-cluster'
-    default = Path('neo-cluster')
-    monkeypatch.chdir(tmp_path)
-    monkeypatch.setenv('HOME', str(tmp_path / 'nowhere'))
-    assert zeo_record.find_directory(default, etc) == default
-    assert not neoctl.main(['init', 'localhost', '--dir', str(first)])
-    zeo_record.remember_directory(first, etc)
-    assert zeo_record.find_directory(default, etc) == first
-    assert zeo_record.find_directory(Path('other'), etc) == Path('other')
-
-    installed = {'cluster': 'main', 'id': read_site(first).layout.id}
-    (etc / 'installed.json').write_text(json.dumps(installed))
-    assert not neoctl.main(['init', 'localhost'])       # keys that the machine would refuse
-    assert zeo_record.find_directory(default, etc) == first
-    with pytest.raises(UsageError, match='With --dir, give %s$' % first):
-        zeo_record.find_directory(Path('other'), etc)
-
-    (etc / zeo_record.LOCATION).unlink()                # as after an earlier release
-    with pytest.raises(UsageError, match='that the first run wrote.* --recover lost'):
-        zeo_record.find_directory(default, etc)
-    monkeypatch.setenv('HOME', str(first.parent))
-    assert zeo_record.find_directory(default, etc) == first
-
-
 @pytest.mark.release
 def test_commits_after_a_final_copy_are_copied_too(tmp_path: Path) -> None:
     data_fs = str(tmp_path / 'Data.fs')
@@ -88,7 +58,7 @@ def test_commits_after_a_final_copy_are_copied_too(tmp_path: Path) -> None:
                 with db.transaction() as connection:
                     connection.root.text = text
                 last = db.lastTransaction()
-            _copy(tmp_path, record, data_fs, ['-s', data_fs])
+            _copy(tmp_path, tmp_path, record, data_fs, ['-s', data_fs])
             with closing(cluster.client(read_only=True)) as storage:
                 assert storage.lastTransaction() == last
 
@@ -103,10 +73,10 @@ def test_a_repetition_after_the_site_has_used_the_cluster(tmp_path: Path) -> Non
             '[DEFAULT]\ncluster = test\nmasters = %s\n[admin]\nbind = %s\n'
             % (cluster.masters, cluster.admin_port))
         record = zeo_record.Record()
-        _copy(tmp_path, record, data_fs, ['-s', data_fs])
+        _copy(tmp_path, tmp_path, record, data_fs, ['-s', data_fs])
         record.save(tmp_path)
         with ZODB.DB(cluster.client()).transaction() as connection:
             connection.root.edit = 1
         with pytest.raises(UsageError, match='Do not empty the cluster'):
-            _copy(tmp_path, zeo_record.read(tmp_path), data_fs, ['-s', data_fs])
+            _copy(tmp_path, tmp_path, zeo_record.read(tmp_path), data_fs, ['-s', data_fs])
         assert zeo_record.read(tmp_path) == record

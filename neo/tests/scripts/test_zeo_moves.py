@@ -23,10 +23,6 @@ ZEO_CONF = '<zeo>\naddress 127.0.0.1:%d\n</zeo>\n<filestorage 1>\npath %s\n</fil
 PROGRAMS = '''\
 [program:zeo]
 command = {bin}/runzeo -C {home}/real.conf
-[program:instance]
-command = {bin}/runwsgi {home}/site/current/instance/etc/zope.ini
-user = runner
-autostart = false
 '''
 # Opens the storage of a zope.conf.
 READ = '''
@@ -40,12 +36,6 @@ db.close()
 '''
 # user::rw- user:1:r-- group::--- mask::r-- other::---, in the kernel's format
 ACL = struct.pack('<I' + 'HHi' * 5, 2, 1, 6, -1, 2, 4, 1, 4, 0, -1, 16, 4, -1, 32, 0, -1)
-# The installation isolates the interpreter with -I.
-NEEDY = '''#!/bin/sh
-case "$1 $PYTHONPATH $PWD" in -I*|*" /eggs "*/site) exec %s "$@";; esac
-echo "denied with $PASSWORD"
-exit 1
-'''
 TRIAL = '''
 from neo.setup.zope_trial import Account, why_not_switched
 print(why_not_switched(%r, 'main', (Account('nobody'), %r)))
@@ -88,7 +78,7 @@ def a_deployed_site() -> None:
     shell('supervisorctl update')
     wait_for(lambda: b'RUNNING' in subprocess.run(['supervisorctl', 'status', 'zeo'],
                                                   capture_output=True).stdout, 'ZEO')
-    move = MOVE % 'site/current'
+    move = MOVE % 'site/current' + ' --user runner --zeo-conf real.conf'
     assert 'Do not switch yet' in shell(move, 1)
     shell('supervisorctl stop zeo')
 
@@ -103,7 +93,6 @@ def a_deployed_site() -> None:
     shell('chmod o+r ' + conf)
 
     output = shell(move)
-    assert 'Not checked' not in output
     assert os.listdir(Path(conf).parent) == ['zope.conf']
     assert Path(conf).read_text() == ZOPE_CONF % 8100
     by_hand, = re.findall(r'(?m)^runuser -u builder .*', output)
@@ -132,9 +121,10 @@ def two_sites() -> None:
     assert status == 1 and 'first/Data.fs (last commit: 20' in output, output
     assert not os.path.exists('/etc/neo') and not os.path.exists('neo-cluster')
 
-    output = shell(move)
-    assert "Not checked: whether Zope's ZEO serves" in output.partition('first backup')[2]
-    assert on_a_terminal(move + ' -y', 'no')[0] == 0
+    assert '--zeo-conf' in shell(move, 1)
+    status, output = on_a_terminal(move, 'yes')
+    assert status == 0, output
+    output = shell(move + ' -y')
     simple_site('twin', 8300)
     shell('cp first/Data.fs twin/')
     assert 'so it cannot take' in shell(MOVE % 'twin' + ' --user nobody', 1)
@@ -144,9 +134,8 @@ def two_sites() -> None:
 
     second = MOVE % 'second' + ' --user daemon'
     assert 'holds the site %s/first,' % HOME in shell(second, 1)
-    os.remove('neo-cluster/replace-zeo-site.json')      # as after a move by NEO 2.7
     output = shell(second.replace('/backup', '/other'), 1)
-    assert 'holds the data of %s/first/Data.fs' % HOME in output and '+ neo' not in output
+    assert 'the data of %s/first/Data.fs' % HOME in output and '+ neo' not in output
     advice, = re.findall('`(neoserver .*?)`', output)
     advice = advice.replace('DIR', 'second/neo').replace('BACKUP', 'second/backup')
     os.mkdir('second/backup')
@@ -157,21 +146,15 @@ def two_sites() -> None:
             server.terminate()
 
 
-def a_site_that_root_starts() -> None:
-    """Its user can change the interpreter, the site's supervisord.conf and the directory."""
+def a_site_with_its_own_python() -> None:
+    """Its user can change the interpreter, so root must not run that."""
     simple_site('site', 8100)
     python = '%s/site/bin/python' % HOME
     write(python, '#!/bin/sh\nid -un >>%s/site/users\nexec %s "$@"\n' % (HOME, PYTHON))
-    write('site/argparse.py', 'raise SystemExit("imported from the working directory")')
     shell('useradd plone && touch site/users && chmod +x site/bin/python && chown -R plone: site')
-    for prefix in '', 'runuser -u plone -- ':
-        write('site/supervisord.conf', '[program:zope]\nuser = root\ncommand = %srunwsgi %s'
-              '/site/instance/etc/zope.ini\n' % (prefix, HOME))
-        output = shell((MOVE % 'site').replace(PYTHON, python))
-        assert set(Path('site/users').read_text().split()) == {'plone'}
-        assert ('whether Zope can connect' in output) == (not prefix)
-    switch, = re.findall(r'(?m)^ExecStartPre=(.*)', output)
-    assert 'switched' in shell('cd site && ' + switch)
+    move = (MOVE % 'site' + ' -y').replace(PYTHON, python)
+    output = shell(move)
+    assert 'must run as the user plone' in output
     assert set(Path('site/users').read_text().split()) == {'plone'}
 
 
@@ -189,7 +172,7 @@ def unusual_file_systems() -> None:
     write('trial.py', (TRIAL % (conf, PYTHON)).replace('nobody', 'daemon'))
     assert 'cannot write' in shell('python trial.py')
 
-    move = MOVE % 'site' + ' --user nobody'
+    move = MOVE % 'site' + ' --user nobody -y'
     for mounted, option, reason in (conf, 'rw', 'mount point'), (etc, 'ro', 'Read-only'):
         shell(f'mount --bind -o {option} {mounted} {mounted}')
         output = shell(move)
@@ -203,47 +186,9 @@ def unusual_file_systems() -> None:
     assert start_zope(output, conf, 'nobody') == 'site'
 
 
-def a_site_with_two_files() -> None:
-    """No service shows which is in use, and the abandoned one was opened last."""
-    simple_site('site', 8100)
-    write('site/zeo-old.conf', ZEO_CONF % (8100, HOME / 'site/Old.fs'))
-    database('site/Old.fs', 'abandoned')
-    move = MOVE % 'site' + ' --user nobody'
-    assert 'add -y' in shell(move, 1)
-    assert on_a_terminal(move, 'no\nno')[0] == 1
-    assert not os.path.exists('neo-cluster')
-    status, output = on_a_terminal(move, 'no\nyes')
-    assert status == 0 and 'has all data of %s/site/Data.fs' % HOME in output, output
-
-    database('site/Data.fs', 'in use')
-    assert 'has all data of %s/site/Data.fs' % HOME in shell(move + ' -y')
-
-
-def a_site_that_needs_its_variables() -> None:
-    """Its interpreter works only as its service starts it."""
-    simple_site('site', 8100)
-    python = '%s/site/bin/python' % HOME
-    write(python, NEEDY % PYTHON)
-    shell('useradd plone && chmod +x site/bin/python && chown -R plone: site')
-    move = (MOVE % 'site').replace(PYTHON, python)
-    program = (f'[program:zope]\nuser = plone\ndirectory = {HOME}/site\n'
-               f'command = runwsgi {HOME}/site/instance/etc/zope.ini\n')
-    write('site/supervisord.conf', program + 'environment = PASSWORD="my hunter2"\n')
-    output = shell(move, 1)
-    assert 'denied with $PASSWORD' in output and 'hunter2' not in output
-    assert '+ neomigrate' not in output and 'add --ignore-trial' in output
-    output = shell(move + ' --ignore-trial')
-    assert 'is ignored' in output.partition('has all data')[2] and 'hunter2' not in output
-
-    write('site/supervisord.conf', program + '[supervisord]\nenvironment = PYTHONPATH=/eggs\n')
-    output = shell(move)
-    assert 'has all data' in output and 'warning: the trial' not in output
-
-
 @pytest.mark.release
 @pytest.mark.timeout(660)       # beyond the limit of `play`: a busy machine needs five minutes
-@pytest.mark.parametrize('scenario', [a_deployed_site, two_sites, a_site_that_root_starts,
-                                      unusual_file_systems, a_site_with_two_files,
-                                      a_site_that_needs_its_variables])
+@pytest.mark.parametrize('scenario', [a_deployed_site, two_sites, a_site_with_its_own_python,
+                                      unusual_file_systems])
 def test_moves(scenario: Callable[[], None], tmp_path: Path) -> None:
     play(scenario, tmp_path)

@@ -11,20 +11,18 @@ from ZODB.FileStorage import FileStorage
 
 from ...configuration.conf_syntax import UsageError
 from ...scripts.setup import switch_zope
-from ...setup import zeo_site
+from ...setup import zeo_file, zeo_site
 from ...setup.commands.replace_zeo import next_step
 from ...setup.install.environments import BESIDE_ZODB
 from ..pages import DOCS
-from .zeo_sites import (
-    CLIENT, FILE, INCLUDED, MAIN, PROGRAM, UNIT, ZEO, ZEO_CONF, choose, pip_site, port, write)
+from .zeo_sites import CLIENT, FILE, INCLUDED, MAIN, ZEO, ZEO_CONF, pip_site, port, write, write_all
 
 SCRIPT = '#!/opt/zope/bin/python3 -s\n'
 MOUNT = '<zodb_db %s>\n<mappingstorage>\n</mappingstorage>\nmount-point /other\n</zodb_db>\n'
 
 
 def find(root: Path, site: str = '') -> tuple[zeo_site.ZeoServer, zeo_site.Instances]:
-    choice, zopes = choose(root, site, 'plone')
-    return choice.server, zopes
+    return zeo_site.find(root / site, INCLUDED, 'plone')
 
 
 def facts(zopes: zeo_site.Instances) -> tuple[object, ...]:
@@ -83,7 +81,7 @@ def test_a_buildout_with_its_own_file_names(tmp_path: Path) -> None:
     server(tmp_path, FILE % '')
     (tmp_path / 'bin/client1').rename(tmp_path / 'bin/plone')
     (tmp_path / '.installed.cfg').touch()
-    _, zopes = zeo_site.find(tmp_path, INCLUDED, [], 'plone', '/opt/zope/bin/python3', tmp_path)
+    _, zopes = zeo_site.find(tmp_path, INCLUDED, 'plone', '/opt/zope/bin/python3')
     assert zopes.has_buildout
 
 
@@ -97,7 +95,7 @@ def test_the_instances(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize('storage, why', [
-    (FILE % '', 'no Zope instance that is a client'), ('', 'Follow docs/migration.md'),
+    (FILE % '', 'neither ZEO nor a plain FileStorage'), ('', 'Follow docs/migration.md'),
     (CLIENT.replace('8100', '8200'), 'not a client'),
     (CLIENT.replace('127.0.0.1', '192.0.2.9'), 'not a client'),
     (CLIENT.replace('shared-blob-dir on', 'storage 2'), 'not a client'),
@@ -135,10 +133,10 @@ def test_a_copy_is_the_last_one_only_if_the_server_stays_stopped(tmp_path: Path)
     def try_to_start() -> None:
         with pytest.raises(Exception, match='lock'):
             start()
-    assert not zeo_site.is_stopped_during(found, start)         # there was no lock file yet
+    assert not zeo_file.is_stopped_during(found.data_fs, start)         # there was no lock file yet
     with closing(FileStorage(found.data_fs)):
-        assert not zeo_site.is_stopped_during(found, lambda: None)
-    assert zeo_site.is_stopped_during(found, try_to_start)
+        assert not zeo_file.is_stopped_during(found.data_fs, lambda: None)
+    assert zeo_file.is_stopped_during(found.data_fs, try_to_start)
     start()
 
 
@@ -147,8 +145,8 @@ def test_a_server_that_starts_during_the_copy_counts_before_it_commits(tmp_path:
     ZODB.DB(found.data_fs).close()
     Path(found.data_fs + '.lock').unlink()
     with ExitStack() as running:
-        assert not zeo_site.is_stopped_during(
-            found, lambda: running.enter_context(closing(FileStorage(found.data_fs))))
+        assert not zeo_file.is_stopped_during(
+            found.data_fs, lambda: running.enter_context(closing(FileStorage(found.data_fs))))
 
 
 def test_a_buildout_with_eggs_gets_every_dependency_that_zope_lacks() -> None:
@@ -161,10 +159,10 @@ def test_a_buildout_with_eggs_gets_every_dependency_that_zope_lacks() -> None:
 @pytest.mark.parametrize('given, instance, environment, conf', [
     ('site', 'site/instance', 'site/.venv', 'site/zeo.conf'),
     ('site', 'site/instance', 'site', 'site/zeo/etc/zeo.conf'),
-    ('site', 'site', 'site/env', 'site/etc/zeoserver.conf'),
-    ('site', 'site/backend/instance', 'site/backend/.venv', 'site/backend/instance/etc/zeo.conf'),
+    ('site', 'site', 'site/venv', 'site/etc/zeoserver.conf'),
+    ('site', 'site/backend/instance', 'site/.venv', 'site/backend/instance/etc/zeo.conf'),
     ('site', 'site/parts/client1', 'site', 'site/parts/zeoserver/etc/zeo.conf'),
-    ('site/instance', 'site/instance', 'site/venv', 'site/zeo/etc/zeo.conf')])
+    ('site/instance', 'site/instance', 'site/.venv', 'site/instance/etc/zeo.conf')])
 def test_layouts(tmp_path: Path, given: str, instance: str, environment: str, conf: str) -> None:
     pip_site(tmp_path, {conf: ZEO_CONF}, instance, environment)
     found, zopes = find(tmp_path, given)
@@ -173,27 +171,19 @@ def test_layouts(tmp_path: Path, given: str, instance: str, environment: str, co
                             str(tmp_path / environment / 'bin/python'), False, False)
 
 
-@pytest.mark.parametrize('files, has_blobs', [
-    ({UNIT: '[Service]\nExecStart=/opt/bin/runzeo \\\n  -C ROOT/elsewhere.conf\n',
-      'elsewhere.conf': ZEO_CONF}, True),
-    ({PROGRAM: '[program:zeo]\ncommand = sh -c "runzeo -C site/zeo.conf"\ndirectory = ROOT\n',
-      'site/zeo.conf': ZEO_CONF.replace('$VAR/', '')}, True),
-    ({PROGRAM: '[program:other]\ncommand = runzeo -a 8200 -f ROOT/Old.fs\n'
-               '[program:zeo]\ncommand = runzeo --address=localhost:8100 -f ROOT/Data.fs\n'},
-     False)])
-def test_a_server_that_only_its_service_describes(tmp_path: Path, files: dict[str, str],
-                                                  has_blobs: bool) -> None:
-    pip_site(tmp_path, files)
-    found, _ = find(tmp_path, 'site')
-    assert (found.data_fs, bool(found.blob_dir)) == (str(tmp_path / 'Data.fs'), has_blobs)
+def test_the_given_file_replaces_the_search(tmp_path: Path) -> None:
+    pip_site(tmp_path, {'site/zeo.conf': ZEO_CONF.replace('Data', 'Old'), 'real.conf': ZEO_CONF})
+    found, _ = zeo_site.find(tmp_path / 'site', INCLUDED, 'plone', zeo_conf=tmp_path / 'real.conf')
+    assert found.data_fs == str(tmp_path / 'Data.fs')
 
 
-def test_the_service_knows_the_environment(tmp_path: Path) -> None:
-    unit = 'ExecStart=ROOT/opt/bin/runwsgi -v ROOT/site/instance/etc/zope.ini\n'
-    pip_site(tmp_path, {'site/zeo.conf': ZEO_CONF, UNIT: unit, 'opt/bin/runwsgi': '',
-                        'opt/bin/python': ''})
-    _, zopes = find(tmp_path, 'site')
-    assert zopes.python == str(tmp_path / 'opt/bin/python')
+def test_the_paths_keep_the_link_to_the_release(tmp_path: Path) -> None:
+    pip_site(tmp_path, {}, 'releases/1/instance', 'releases/1/.venv')
+    write_all(tmp_path, {'releases/1/zeo.conf': ZEO_CONF})
+    (tmp_path / 'current').symlink_to('releases/1')
+    _, zopes = find(tmp_path, 'current')
+    assert zopes.names == [str(tmp_path / 'current/instance/etc/zope.conf')]
+    assert zopes.python == str(tmp_path / 'current/.venv/bin/python')
 
 
 def test_a_site_without_zeo(tmp_path: Path) -> None:
@@ -203,13 +193,12 @@ def test_a_site_without_zeo(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize('files, why', [
-    ({}, 'put a link to its zeo.conf'),
-    ({'site/zeo.conf': ZEO_CONF.replace('8100', '8200')}, 'put a link to its zeo.conf'),
+    ({}, 'has no zeo.conf.* --zeo-conf'),
+    ({'site/zeo.conf': ZEO_CONF.replace('8100', '8200')}, 'not a client'),
     ({'site/zeo.conf': ZEO_CONF.replace('$VAR/', '')}, 'write absolute paths'),
     ({'site/zeo.conf': ZEO_CONF, 'site/zeo-old.conf': ZEO_CONF.replace('blobs', 'old')},
-     'Rename any'),
-    ({UNIT: 'ExecStart=runzeo -a 8100 -f ROOT/Data.fs -f ROOT/Old.fs'}, '2 storages'),
-    ({'site/zeo.conf': ZEO_CONF, 'site/old/bin/runwsgi': '', 'site/old/bin/python': ''},
+     'zeo-old.conf and .* --zeo-conf'),
+    ({'site/zeo.conf': ZEO_CONF, 'site/venv/bin/runwsgi': '', 'site/venv/bin/python': ''},
      'with --python')])
 def test_pip_sites_that_need_a_person(tmp_path: Path, files: dict[str, str], why: str) -> None:
     pip_site(tmp_path, files)

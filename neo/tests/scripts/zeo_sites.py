@@ -1,8 +1,6 @@
 """The files of sites on ZEO, below a directory that stands for /."""
 from pathlib import Path
 
-from ...setup import site_services, zeo_site
-from ...setup.served_file import Choice
 from ..ports import closed_port
 
 INCLUDED = '/etc/neo/clients/main/storage.conf'
@@ -11,8 +9,6 @@ CLIENT = '<zeoclient>\nserver 127.0.0.1:8100\nshared-blob-dir on\n</zeoclient>\n
 ZEO = '%%define VAR %s\n<zeo>\naddress 8100\n</zeo>\n%s<runner>\n</runner>\n'
 MAIN = '<zodb_db main>\n%smount-point /\n</zodb_db>\n'
 ZEO_CONF = ZEO % ('ROOT', FILE % 'blob-dir $VAR/blobs\n')
-UNIT = 'etc/systemd/system/zeo.service'
-PROGRAM = 'etc/supervisor/conf.d/site.conf'
 
 
 def port() -> str:
@@ -36,9 +32,3 @@ def pip_site(root: Path, files: dict[str, str], instance: str = 'site/instance',
              environment: str = 'site/.venv', storage: str = CLIENT) -> None:
     write_all(root, {instance + '/etc/zope.conf': MAIN % storage, 'Data.fs': '', 'Old.fs': '',
                      environment + '/bin/runwsgi': '', environment + '/bin/python': '', **files})
-
-
-def choose(root: Path, site: str = 'site',
-           user: str | None = None) -> tuple[Choice, zeo_site.Instances]:
-    services = site_services.read(root, root / site)
-    return zeo_site.find(root / site, INCLUDED, services, user, None, root / 'neo')

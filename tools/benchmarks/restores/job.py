@@ -14,7 +14,7 @@ from ..server import NEOServer
 from neo.cli.job_pipe import CONSENT, QUESTION
 from neo.restoring.in_place.target import ACTIONS
 from neo.restoring.procedure import Method
-from neo.setup.bundles.config_files import BACKUP_JOB
+from neo.setup.install.job_process import BACKUP_JOB
 
 UNDO = 'To undo the restore, run `neoctl '
 
