@@ -1,7 +1,6 @@
 """The storages of NEO's own commands, which tell the primary that they are not applications."""
 from typing import Any
 
-from ..cluster.table.earlier_backup import IMPORTER
 from ..protocol.types import ClientKind
 from .Storage import Storage
 
@@ -23,9 +22,9 @@ class BackupStorage(ToolStorage):
 
 
 class ImportStorage(ToolStorage):
-    """Writes in place of the application, also into a cluster that waits for the site's data."""
+    """Writes in place of the application, under a name that tells the two apart."""
 
-    client_name_suffix = IMPORTER
+    client_name_suffix = ' (neomigrate)'
 
 
 class WorkerStorage(ToolStorage):

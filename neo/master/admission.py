@@ -157,10 +157,10 @@ def refuse_primary(master: Any, peer: Peer, packet: RefusePrimary, request_id: i
 
 def _why_kept_out(master: Any, packet: Identify) -> str:
     """Return why this client must wait until the cluster has its data, or ''."""
-    kind, is_read_only = parse_client_label(packet.database)
+    kind, _ = parse_client_label(packet.database)
     kind = kind or ClientKind.APPLICATION
     for refusal in refusals(master.serving, master.refusal):
-        if applies(refusal, kind, is_read_only, packet.name):
+        if applies(refusal, kind):
             return refusal.text
     return ''
 

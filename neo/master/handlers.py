@@ -101,7 +101,6 @@ def report_migration(master: MasterWithServing, peer: Peer, packet: ReportMigrat
         master.imports.end_migration()
     else:
         master.imports.begin_migration()
-    master.serving.awaited_restore.review()
     answer_when_durable(master, peer, request_id, ReportMigration.Answer())
 
 

@@ -573,7 +573,6 @@ class Master(MasterWithServing):
             serving.transactions.next_ttid = interrupted.next_ttid      # none is given twice
             serving.oids.resume(interrupted.unused_oids)
         self.candidate.interrupted = None
-        serving.awaited_restore.review()
         serving.finished_restores.forget_uncommitted()
         self.status.change(RUNNING)
         self.creation.compare(tables.in_force)

@@ -1,5 +1,4 @@
 """Why a running cluster keeps applications out.  Admission and the status both ask here."""
-from ..cluster.table.earlier_backup import IMPORTER
 from ..protocol.types import ClientKind, Refusal, RefusalCause
 from .serving.parts import Serving
 
@@ -17,17 +16,11 @@ def refusals(serving: Serving | None, of_server: str) -> list[Refusal]:
         found.append(Refusal(RefusalCause.SERVER, of_server))
     if serving and serving.staging.is_unfinished():
         found.append(Refusal(RefusalCause.REFRESH, UNFINISHED_REFRESH))
-    if serving and (text := serving.awaited_restore.refusal()):
-        found.append(Refusal(RefusalCause.EARLIER_BACKUP, text))
     return found
 
 
-def applies(refusal: Refusal, kind: ClientKind, is_read_only: bool, name: str) -> bool:
+def applies(refusal: Refusal, kind: ClientKind) -> bool:
     """Return whether it keeps this client out.  A restore is a WORKER, which is always admitted."""
     if refusal.cause == RefusalCause.RESTORE:
         return kind in (ClientKind.APPLICATION, ClientKind.BACKUP)
-    if kind != ClientKind.APPLICATION:
-        return False
-    if refusal.cause == RefusalCause.EARLIER_BACKUP:
-        return not (is_read_only or name.endswith(IMPORTER))
-    return True
+    return kind == ClientKind.APPLICATION

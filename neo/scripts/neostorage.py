@@ -2,20 +2,16 @@
 import os
 import random
 import sys
-from pathlib import Path
 
 from ..cli.confirmation import Declined, guard
-from ..cluster.table import earlier_backup
 from ..configuration import advertising, container_volume
 from ..configuration.conf_syntax import read_password
 from ..configuration.options import STORAGE, UsageError, ask, default_database
-from ..protocol.types import Note
 from ..runtime.readers.supervisor import NoSupervisor, Supervisor
 from ..runtime.system.output import program
 from ..storage import engine
 from ..storage.engine.interface import EngineError
 from ..storage.node import Storage
-from ..storage.notes import note_of_file
 from ..storage.replication.replicator import QUIET_PAGES
 from .arguments import hide
 from .daemon.lifecycle import run_daemon
@@ -109,17 +105,6 @@ def keep_free_heap():
     bytes(QUIET_PAGES)
 
 
-def installer_notes(conf: str | None) -> tuple[Note, ...]:
-    """Return what `neoctl install` has left for the primary, beside this configuration file."""
-    if conf is None:
-        return ()
-    try:
-        content = Path(conf).with_suffix(earlier_backup.SUFFIX).read_bytes()
-    except OSError:
-        return ()
-    return (note_of_file(content),)
-
-
 def make(options, address):
     database = engine.open_engine(options.adapter, options.database, options.engine,
                                   options.wait, shared=options.readers > 0)
@@ -127,8 +112,7 @@ def make(options, address):
         return Storage(random.Random(), database, options.cluster, options.masters, address,
                        options.name, topology=options.topology, fill_rate=options.fill_rate,
                        background_share=options.background_share / 100,
-                       resets_masters=options.reset_masters,
-                       installer_notes=installer_notes(options.arguments.file))
+                       resets_masters=options.reset_masters)
     except BaseException:
         database.close()
         raise

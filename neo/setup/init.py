@@ -242,4 +242,4 @@ def _report(variables: Variables, directory: Path) -> list[str]:
         lines.append('All machines must share %s, as over NFS.' % Path(variables.backup).parent)
     if site.missing_credentials(directory):
         lines.append("Write the bucket's credentials into %s." % (directory / AWS))
-    return [*lines, 'Next, run: ' + site.deploy_command(directory)]
+    return [*lines, site.next_step(directory)]

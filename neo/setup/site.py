@@ -68,10 +68,11 @@ def bundle_path(directory: Path, host: str | None) -> Path:
     return directory / ((host or APPLICATION).replace(':', '-') + '.tar')
 
 
-def deploy_command(directory: Path) -> str:
-    if directory == Path(OUT):
-        return 'neoctl deploy'
-    return 'neoctl deploy --dir ' + shlex.quote(str(directory))
+def next_step(directory: Path) -> str:
+    option = ''
+    if directory != Path(OUT):
+        option = ' --dir ' + shlex.quote(str(directory))
+    return 'Next, run: neoctl deploy%s' % option
 
 
 def check_backup(variables: Variables) -> None:

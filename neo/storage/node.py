@@ -60,11 +60,10 @@ class Storage(activity.Measured, serve_pruning.Pruned, digests.Checked, Queried,
 
     def __init__(self, rnd, engine, cluster, masters, address, name='',
                  amounts=limits.AMOUNTS, fill_rate=0, topology=None,
-                 background_share=limits.SLICE_SHARE, resets_masters=False, installer_notes=()):
+                 background_share=limits.SLICE_SHARE, resets_masters=False):
         super().__init__(rnd, engine, cluster, amounts,
                          topology or address[0][:limits.MAX_MACHINE], fill_rate)
         self.address, self.name, self.background_share = address, name, background_share
-        self.installer_notes = installer_notes
         self.belonged = False           # it was in the cluster since this process began
         self.written = {}               # key -> WriteTable: of this term, not in force yet
         # Rows that were here: clients who have not heard yet that they are not may write to them.

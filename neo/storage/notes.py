@@ -1,23 +1,14 @@
 """Keeps the primary's notes for its successors (neo/master/notes.py)."""
-from ..cluster.formatting import printable
 from ..cluster.nodes.node import Peer, handles
-from ..cluster.notes.declared import EARLIER_BACKUP, EXPOSED_COMMITS, LIFTED_FLOOR, AwaitedBackup
+from ..cluster.notes.declared import EXPOSED_COMMITS, LIFTED_FLOOR
 from ..cluster.notes.layout import Content
 from ..cluster.notes.merging import merged
 from ..cluster.table.floor import floor_of
-from ..protocol.limits import MAX_NAME
 from ..protocol.packets import KeepNotes
 from ..protocol.types import ClusterState, Floor, NodeKind, Note
 from .base import StorageBase
 
 NOTES = 'notes'                 # a named value outside State: older releases ignore it
-
-
-def note_of_file(content: bytes) -> Note:
-    """Return the installer's file as a note, which any version from a primary replaces."""
-    host, _, location = content.decode(errors='replace').strip().partition('\n')
-    record = AwaitedBackup(printable(host)[:MAX_NAME], printable(location)[:MAX_NAME], confirmed=0)
-    return Note(EARLIER_BACKUP.name, 0, 0, *EARLIER_BACKUP.encode([record]))
 
 
 def _kept(node: StorageBase) -> dict[str, Note]:
@@ -32,7 +23,7 @@ def known_floor(node: StorageBase) -> Floor | None:
 
 
 def report_notes(node: StorageBase, master: Peer) -> None:
-    if notes := merged(_kept(node), node.installer_notes):
+    if notes := _kept(node):
         node.send(master, KeepNotes(tuple(notes.values())))
 
 

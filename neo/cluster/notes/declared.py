@@ -40,13 +40,6 @@ class Stopwatch(NamedTuple):
 
 
 # -- notes that keep applications out ---------------------------------------------------------
-class AwaitedBackup(NamedTuple):
-    """The backup that the site had when this cluster was created."""
-    host: str
-    location: str
-    confirmed: int              # the last term in which the cluster was still new, or 0
-
-
 class InPlacePlan(NamedTuple):
     """The RestorePlan of a timeline."""
     timeline: str
@@ -68,9 +61,6 @@ class Refresh(NamedTuple):
     time: int
 
 
-EARLIER_BACKUP = _declare(
-    'earlier backup', AwaitedBackup, WITH_TABLE, keeps_applications_out=True,
-    if_lost="Applications may begin an empty site, unless a storage reports the installer's file.")
 IN_PLACE = _declare(
     'in place', InPlacePlan, FLUSHED, keeps_applications_out=True,
     if_lost='Applications are admitted to partial data, of which the table still warns. A repeated'

@@ -31,7 +31,6 @@ from .copies.replacing import Replacing
 from .copies.replication import FILL, Replication
 from .copies.retiring import DroppedStorages, Retiring
 from .history.automatic_packs import AutomaticPacks
-from .history.awaited_restore import AwaitedRestore
 from .history.backup_turns import BackupTurns
 from .history.collecting import Collecting
 from .history.completeness import Completeness
@@ -100,8 +99,6 @@ class Serving:
                                         master.vote_timeout, self._has_nothing_older)
 
         self.completeness = Completeness(tables, transactions, master.notes, master.imports)
-        self.awaited_restore = AwaitedRestore(tables, transactions, master.notes,
-                                              self.completeness, tables.in_force.term)
         limits = master.amounts.holds
         self.uptime = Uptime(node, tables.term, master.notes, self.clock.cautious_time, last_told)
         self.registry = Registry(master.cluster.id, tables, master.backups, master.notes, limits,
@@ -263,7 +260,6 @@ class Serving:
             self.taken(peer, routing, undos)
 
     def table_changed(self) -> None:
-        self.awaited_restore.review()
         self.finished_restores.table_changed()
         self.confirmation.renew()
         self.replication.table_changed()

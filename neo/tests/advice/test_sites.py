@@ -1,7 +1,6 @@
 """The advice about standbys, switchovers and takeovers."""
 # ruff: noqa: F811
 from itertools import count
-from pathlib import Path
 
 import pytest
 from ZODB.POSException import ReadOnlyError
@@ -9,7 +8,7 @@ from ZODB.POSException import ReadOnlyError
 from neo.commands.base.waiting import Abandoned
 from neo.commands.switchover import STUCK, Switched
 from neo.protocol.packets import Switchover
-from neo.scripts import neoadmin, neoctl
+from neo.scripts import neoadmin
 from neo.simulation.switchovers import SWITCHOVER
 from neo.simulation.two_sites import START
 
@@ -76,13 +75,8 @@ def test_an_application_that_finds_only_a_drill(pair: Pair) -> None:
     pair.check(pair.b, roaming.commit(pair, application))
 
 
-def test_a_new_pair(apart: Pair, tmp_path: Path, monkeypatch: pytest.MonkeyPatch,
-                    capsys: pytest.CaptureFixture[str]) -> None:
-    monkeypatch.chdir(tmp_path)
-    for typed in '192.0.2.1', '192.0.2.2 -c lyon --dir lyon', '--other-site lyon':
-        assert neoctl.main(['init', *typed.split()]) == 0       # it only writes files
-    words = advised(capsys.readouterr().out, 'still empty, run: neoctl standby')
-    assert words == advised(str(apart.a.ask(SWITCHOVER)[1]), 'cluster %s: run `neoctl standby`')
+def test_a_new_pair(apart: Pair, capsys: pytest.CaptureFixture[str]) -> None:
+    words = advised(str(apart.a.ask(SWITCHOVER)[1]), 'cluster %s: run `neoctl standby`')
     assert words == advised(apart.paris.refused(*words), 'future standby runs `neoctl standby`')
     with pytest.raises(SystemExit):
         neoadmin.main(['--help'])

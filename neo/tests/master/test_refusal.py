@@ -5,8 +5,6 @@ from typing import Any
 import pytest
 
 from neo.cluster.monitoring.health import AWAITED_RESTORE
-from neo.cluster.notes.declared import EARLIER_BACKUP, AwaitedBackup
-from neo.cluster.table.earlier_backup import IMPORTER
 from neo.protocol.packets import DescribeIds, Error
 from neo.protocol.types import RefusalCause
 from neo.scripts.daemon.readiness import why_not_ready
@@ -18,7 +16,6 @@ from .test_staging import Stage
 CLIENTS = {
     'application': {},
     'reader': {'database': 'read-only application'},
-    'neomigrate': {'name': 'pid 1 at db1' + IMPORTER},
     'backup': {'database': 'read-only backup'},
     'standby': {'database': 'read-only standby'},
     'restore': {'database': 'worker'},
@@ -44,12 +41,6 @@ def refreshing() -> Stage:
     return cluster
 
 
-def beside_a_backup() -> Stage:
-    cluster = Stage()
-    cluster.node.notes.put(EARLIER_BACKUP, AwaitedBackup('db3', '/backup', 0))
-    return cluster
-
-
 def status(cluster: Stage) -> Any:
     cluster.admin.say(DescribeIds())
     return cluster.admin.take(DescribeIds.Answer)[0]
@@ -63,10 +54,9 @@ def refused(cluster: Stage) -> dict[str, str]:
 
 
 @pytest.mark.parametrize('make, cause, kept_out, needs_a_person', [
-    (restoring, RefusalCause.RESTORE, 'application reader neomigrate backup', False),
-    (refused_by_its_server, RefusalCause.SERVER, 'application reader neomigrate', True),
-    (refreshing, RefusalCause.REFRESH, 'application reader neomigrate', False),
-    (beside_a_backup, RefusalCause.EARLIER_BACKUP, 'application', True)])
+    (restoring, RefusalCause.RESTORE, 'application reader backup', False),
+    (refused_by_its_server, RefusalCause.SERVER, 'application reader', True),
+    (refreshing, RefusalCause.REFRESH, 'application reader', False)])
 def test_each_cause(make: Callable[[], Stage], cause: RefusalCause, kept_out: str,
                     needs_a_person: bool) -> None:
     cluster = make()

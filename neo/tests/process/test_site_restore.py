@@ -11,7 +11,6 @@ from pathlib import Path
 
 import pytest
 
-from ...cli.confirmation import Declined
 from ...cli.job_pipe import NEEDS_OPERATOR, RESULT
 from ...client.blobs.bucket.prefix import BucketClient
 from ...cluster.table.blob_settings import url_of
@@ -43,22 +42,13 @@ class Machines(Installation):
         super().__init__(directory, stack, self.url)
 
     def restore(self, *arguments: str, status: int = 0) -> str:
-        """Run `neoctl restore`, without the way to the backup's machine."""
-        def attempt(words: list[str]) -> str | None:
-            returned, said = run(self.url, '-f', self.conf, '--restore', *words,
-                                 main=backup_job.main)
-            print(said)
-            if returned not in (0, NEEDS_OPERATOR):
-                sys.exit(returned)
-            return said.partition(RESULT)[2].strip() or None
-
-        def main(words: list[str]) -> int:
-            command_of(*words).restore_with_consent(attempt, 'test')
-            return 0
-
+        """Run the job with the options of `neoctl restore`.  `-y` accepts its risk."""
         self.stop_applications()
-        returned, said = run('restore', *arguments, main=main)
-        assert returned == status, said
+        words = ['--restore', *command_of('restore', *arguments).job_arguments()]
+        said = self.job(*words, status=None if '-y' in arguments else status)
+        if '-y' in arguments:
+            risk = said.partition(RESULT)[2].strip()
+            said += self.job(*words, '--accepted=' + risk, status=status)
         return said
 
     def keep_blobs_in(self, url: str, endpoint: str) -> None:
@@ -140,7 +130,7 @@ def test_an_application_commits_before_the_restore(machines: Machines) -> None:
     assert 'earlier cluster' in machines.job('--probe', status=NEEDS_OPERATOR)
     machines.application().commit({0: b'empty'})
     said = machines.job('--keep', '30d', status=1)
-    assert advised(said, 'stop the applications, and run `neoctl restore') == ['restore']
+    assert 'earlier cluster' in said
     assert 'applications are connected' in machines.job('--restore', status=1)
 
     def consent(*earlier: str) -> str:
@@ -268,8 +258,7 @@ def test_a_new_cluster_in_real_use_is_not_emptied(machines: Machines) -> None:
     assert not machines.cluster.ctl(*advised(said, 'discard them, run `neoctl truncate 0x0`'))[1]
     machines.cluster.wait_running()
     machines.application().commit({0: b'empty'})
-    with pytest.raises(Declined, match='add -y'):
-        machines.restore()
+    machines.restore(status=NEEDS_OPERATOR)
     machines.restore('-y')
     assert machines.contents()[0][1] == b'a trial'
 

@@ -79,7 +79,10 @@ def _refuse_unfit_machines(operator: Operator) -> None:
     operator.changes_nothing(others + ' -n', 'db2: would create the user neo')
 
     lab.machine('db3').run('mkdir /srv/backup')
-    operator.refuses('neoctl deploy', 'db1 and db3 do not share /srv/backup')
+    said = operator.refuses('neoctl deploy', 'db1 and db3 do not share /srv/backup')
+    bucket = advised(said, 'a bucket with `neoctl init --backup s3://BUCKET/PREFIX`',
+                     BUCKET='backups', PREFIX='site')
+    operator.type('cp -a neo-cluster copy', neoctl([*bucket, '--dir', 'copy']))
     db3 = lab.machine('db3', disks=lab.shared_backup())
     said = operator.refuses('neoctl deploy', 'db3: its SSH host key has changed')
     operator.type(*re.findall('`(ssh-keygen .*?)`', said))

@@ -1,13 +1,14 @@
 """An installation of the previous release takes each of the two ways in the file UPGRADE."""
 import re
 
+from ..advice import advised
 from ..releases import PREVIOUS_COMMIT, PREVIOUS_RELEASE
 from . import guide
 from .debian_12 import Debian12
 from .lab import Lab, wait_until
 from .machine import Machine
 from .manual import for_installation
-from .mishaps import expect
+from .mishaps import expect, neoctl
 from .steps import BACKUP, HOSTS, INSTALLATION, Site, await_backup, open_site
 
 BEGIN = 'UPGRADE', 'Installations of NEO 2.9'
@@ -52,7 +53,7 @@ def into_servers(lab: Lab) -> None:
         _expect_servers(site, release)
         site.on('db1', 'neoctl finalize -y')
         said = site.on('zope', '! neoctl deploy --downgrade')
-        expect('the cluster is finalized' in said, said)
+        site.on('zope', neoctl(advised(said, 'to NEO 2.9: run `neoctl deploy`')))
         site.finish()
 
 

@@ -17,6 +17,7 @@ from ...setup.bundle import Bundle, read_bundle
 from ...setup.release import check_step, template
 from ...setup.variables import Variables
 from ..advice import advised
+from ..ctl.prepared import command_of
 from ..pages import text
 
 OUT = Path('neo-cluster')
@@ -191,6 +192,13 @@ def test_steps_between_releases(installed: str, wanted: str, refusal: str) -> No
         check_step(installed, wanted, may_downgrade=False)
     check_step('2.9', '3.0', may_downgrade=False)
     check_step('3.0', '2.9', may_downgrade=True)
+
+
+def test_an_older_neoctl_names_the_downgrade() -> None:
+    with pytest.raises(UsageError) as error:
+        check_step('3.1', '3.0', may_downgrade=False)
+    command = command_of(*advised(str(error.value), 'or run `neoctl deploy --downgrade`'))
+    check_step('3.1', '3.0', command.downgrade)
 
 
 def test_errors_of_ssh() -> None:

@@ -420,11 +420,10 @@ def test_a_storage_at_the_address_of_a_master_is_not_joined() -> None:
 
 
 def test_the_notes_of_a_new_cluster_are_as_durable_as_its_first_table() -> None:
-    installed, sent = Note('installed', 0, 0, (1,), ()), Note('sent', 0, 0, (2,), ())
-    script = Script(installer_notes=(installed,))
+    sent = Note('sent', 0, 0, (2,), ())
+    script = Script()
     master = script.join()
     master.ask(RequestTerm(1, CANDIDATE))
-    assert master.take(KeepNotes) == KeepNotes((installed,))
     master.say(KeepNotes((sent,)))
     script.write_table(master, table())
     script.crash()

@@ -1,6 +1,5 @@
 """`neoctl resume` ends the suspensions that the cluster has begun by itself."""
 from ....cluster.durations import period_words
-from ....cluster.ids import utc
 from ....cluster.nodes.node import Peer, handles, refused
 from ....cluster.table.blob_settings import is_by_operator, suspension_text
 from ....cluster.table.incomplete import ACCEPT, REASONS, is_partial
@@ -11,7 +10,6 @@ from ...announcements import ordered
 from ..parts import MasterWithServing
 
 ACCEPTED = 'the data counts as complete although %s, so its backups replace the earlier ones'
-NEW_SITE = 'applications may begin a new site in this empty cluster'
 
 
 @handles(ResumePolicies, sender=NodeKind.ADMIN)
@@ -23,8 +21,6 @@ def resume(master: MasterWithServing, peer: Peer, packet: ResumePolicies, reques
     if not incomplete and master.imports.has_unfinished_migration():
         incomplete = Incomplete.MIGRATION       # the site is live, and only the warning is left
     accepts = packet.accepts_data and is_partial(incomplete)
-    awaited = master.serving.awaited_restore
-    earlier = awaited.backup() if packet.accepts_data else None
     if not accepts:
         master.serving.completeness.check_resumption()
     elif master.serving.holds.has_importers():
@@ -32,19 +28,13 @@ def resume(master: MasterWithServing, peer: Peer, packet: ResumePolicies, reques
     policies, effects = _resumed(table.policies)
     if accepts:
         effects = '; '.join(filter(None, [ACCEPTED % REASONS[incomplete], effects]))
-    elif earlier:
-        effects = '; '.join(filter(None, [NEW_SITE, effects]))
-    changes = accepts or earlier is not None or policies != table.policies
+    changes = accepts or policies != table.policies
     if changes:
         master.check_writable()
     text = 'after resuming, ' + effects if changes else 'there is nothing to resume'
     rest = '; ' + suspension_text(policies.blobs) if policies.blobs.suspended else ''
     if incomplete is Incomplete.MIGRATION and not accepts:
         rest += '; %s. %s' % (REASONS[incomplete], ACCEPT)
-    if earlier:
-        rest += '. ' + earlier.how_to_keep('.before-' + utc(master.now).partition(' ')[0])
-    elif refusal := awaited.refusal():
-        rest += '; ' + refusal
     # Another truncation or takeover has the same words, but not the same timeline.
     plan = '%s %s' % (master.tables.history_of(table).hex(), effects)
     if packet.dry_run or not changes:
@@ -58,8 +48,6 @@ def resume(master: MasterWithServing, peer: Peer, packet: ResumePolicies, reques
     ordered(master, peer, '%s', answer.message)
     if accepts:
         master.imports.end_migration()
-    if earlier:
-        awaited.end()
     master.serving.commands.write(peer, request_id, table.with_restore(False, policies), answer)
 
 
