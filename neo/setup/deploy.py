@@ -12,7 +12,7 @@ from ..platforms import GET_PYTHON, NEEDS_PYTHON, OLDEST_PYTHON
 from . import site, ssh
 from .bundle import WHEEL
 from .install.machine import Request
-from .remote import CHECK, INSTALL, NOT_UP_TO_DATE, STATUS, WAIT
+from .remote import CHECK, INSTALL, NEED_NOT_WAIT, STATUS, WAIT
 
 NO_PYTHON = '%s, and this machine has none: %s' % (NEEDS_PYTHON, GET_PYTHON)
 # Its input is the bundle.  /run is in memory, so this works on a full disk too.
@@ -59,9 +59,9 @@ class Deployment:
         self._hosts = [host for host in known if host in named or not named]
 
     def run(self) -> None:
-        serving = [host for host in self._hosts if self._ask(host, CHECK) != NOT_UP_TO_DATE]
+        serving = [host for host in self._hosts if self._ask(host, CHECK) != NEED_NOT_WAIT]
         self._check_shared_backup()
-        # The cluster does not count on these, and a new one forms only once all servers run.
+        # Nothing waits between these, because a new cluster forms only once all its servers run.
         for host in self._hosts:
             if host not in serving:
                 self._ask(host, INSTALL)
@@ -83,7 +83,7 @@ class Deployment:
         script = SCRIPT.format(wheel=WHEEL, oldest=OLDEST_PYTHON, arguments=arguments,
                                no_python=shlex.quote(NO_PYTHON))
         return ssh.run(host, script, site.bundle_path(self._directory, host),
-                       accepted=(0, NOT_UP_TO_DATE))
+                       accepted=(0, NEED_NOT_WAIT))
 
     def _check_shared_backup(self) -> None:
         """Create a file on one machine, and look for it on the others."""

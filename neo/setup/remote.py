@@ -15,7 +15,7 @@ CHECK = 'check'
 INSTALL = 'install'
 WAIT = 'wait'
 STATUS = 'status'
-NOT_UP_TO_DATE = 3              # an exit status of CHECK
+NEED_NOT_WAIT = 3               # an exit status of CHECK
 
 
 def run(path: str, job: str, request: Request) -> int:
@@ -31,7 +31,7 @@ def run(path: str, job: str, request: Request) -> int:
         if job == INSTALL:
             machine.install()
             return 0
-        return 0 if machine.is_up_to_date() else NOT_UP_TO_DATE
+        return 0 if machine.must_wait_for_others() else NEED_NOT_WAIT
 
 
 def main(path: str, job: str, request: str) -> int:

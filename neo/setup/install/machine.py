@@ -166,7 +166,7 @@ class Machine:
     def install(self) -> None:
         """Raises UsageError.  A server that was up to date is so again when this returns."""
         self._guard_variables()
-        was_up_to_date = self.is_up_to_date()
+        was_up_to_date = self._is_up_to_date()
         steps = self._preparations()
         written = ', '.join([file.path for file in self._files])
         if self._is_running and not self._restarts:
@@ -180,7 +180,13 @@ class Machine:
         elif was_up_to_date and not self._request.dry_run:
             readiness.await_up_to_date(self._variables, self._request.timeout)
 
-    def is_up_to_date(self) -> bool:
+    def must_wait_for_others(self) -> bool:
+        """Return whether the other servers must be up to date before this one restarts.  They
+        cannot stand in for one that has run alone, and need not for one that is new or behind."""
+        has_others = self._installed is not None and len(self._installed.hosts) > 1
+        return has_others and self._is_up_to_date()
+
+    def _is_up_to_date(self) -> bool:
         if self._installed is None or not self._is_running:
             return False
         return readiness.why_not_up_to_date(self._installed) is None

@@ -52,9 +52,9 @@ def _why_needed(variables: Variables) -> str | None:
     done = call(CURRENT + '/bin/neoctl', '-f', ETC + '/monitor.conf', '--json', 'print', 'node')
     if done.returncode:
         return 'the cluster cannot confirm that it no longer needs this machine'
-    nodes = json.loads(done.stdout)
-    own = [node['id'] for node in nodes
-           if node['name'] in (host + '-master', host + '-storage')]
+    # A server starts a dropped node again, which then waits to be added.
+    members = [node for node in json.loads(done.stdout) if node['state'] != 'PENDING']
+    own = [node['id'] for node in members if node['name'] in (host + '-master', host + '-storage')]
     if own:
         return 'the cluster still has ' + ' and '.join(own)
     return None

@@ -42,8 +42,6 @@ NEO_2_8: dict[str, tuple[tuple[int, ...], tuple[str, ...], dict[str, Any]]] = {
     'directories': HOLDER,
     'diverged backups': FAILURE,
     'drill of standby': ((1869573999,), ('other',), dict(key=1869573999, cluster='other')),
-    'earlier backup': ((2,), ('db3', '/srv/backup'),
-                       dict(host='db3', location='/srv/backup', confirmed=2)),
     'failed backup check': FAILURE,
     'first copy': ((TID,), (), dict(tid=TID)),
     'followed promotion': ((54472426,), (), dict(key=54472426)),
@@ -104,7 +102,7 @@ def test_a_text_that_neo_2_2_has_dropped_gets_its_default() -> None:
                                                                Holder(4, 5, 6, '')]
 
 
-def test_three_notes_keep_applications_out() -> None:
+def test_two_notes_keep_applications_out() -> None:
     assert {name for name, note in ALL.items() if note.keeps_applications_out} == {
         'in place', 'staging'}
 
