@@ -1,4 +1,4 @@
-"""The backups of a site's successive clusters (docs/design/setup.md, "Backups in a bucket").
+"""The backups of a site's successive clusters (docs/design/restores.md, "Generations").
 
 Each cluster writes to a prefix of its own, such as `main/2-5f0c91ab`: a number, and its id."""
 import os

@@ -250,7 +250,7 @@ class ReplaceZeo(SetupCommand):
                     % (self.directory, place, shlex.quote(str(self.directory))))
         elif '://' in self.backup:
             raise UsageError('--backup: give a directory. A bucket needs a key and credentials'
-                             ' first: see "Back up into a bucket" in docs/backups.md')
+                             ' first: see "A bucket for an installation" in docs/backups.md')
 
     def _confirm(self, server: 'ZeoServer', zopes: 'Instances') -> None:
         """Show what was found.  Raise Declined unless the file is known to be ZEO's."""

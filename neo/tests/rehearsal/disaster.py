@@ -16,7 +16,7 @@ from .machine import Machine
 from .mishaps import expect
 from .steps import HOSTS, INSTALLATION, Site, open_site
 
-OFF_SITE = 'advanced-backups', 'Back up off-site'
+OFF_SITE = 'backups', 'A bucket for an installation'
 RESTORE = 'advanced-backups', 'Restore after losing all machines'
 EXAMPLE = 'https://s3.example.com'
 CREDENTIALS = 'neo-cluster/aws.conf'
