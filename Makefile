@@ -7,7 +7,7 @@
 # make check-workflows    actionlint on .github/workflows; micromamba installs it
 # make test-python PYTHON=3.15    every test with another interpreter: a version, or its path
 # make test-posix   ZODB's suites in an interpreter without Linux's extras, as root
-# make rehearsal    the manual's commands on bare machines, as root; PARTS='install sites' for some
+# make rehearsal    the manual's commands on bare machines, as root; PARTS='install zeo' for some
 # make release-check    all that a release must pass, as root; it takes hours, and resumes
 # make bench-applications    small applications on this checkout, the previous release and ZEO
 # make bench-release    the rows of docs/speed.md on this checkout and the previous release, as root

@@ -51,12 +51,12 @@ jobs:
           - rehearsal PARTS=install
           - rehearsal PARTS=machines
           - rehearsal PARTS=upgrade
-          - rehearsal PARTS=sites
+          - rehearsal PARTS=upgrade-one
+          - rehearsal PARTS=upgrade-daemons
           - rehearsal PARTS=restore
           - rehearsal PARTS=disaster
           - rehearsal PARTS=lives
           - rehearsal PARTS=mishaps
-          - rehearsal PARTS=growth
           - rehearsal PARTS=guide
           - rehearsal PARTS=bare
           - rehearsal PARTS=containers

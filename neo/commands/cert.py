@@ -52,9 +52,8 @@ class CertInit(CertCommand):
     details = """All nodes and clients need `ca.crt`, and need it again after `--renew`. Keep
         `ca.key` secret: anyone who has it can issue certificates for your cluster.
 
-        The `cert` commands need the `tls` extra, but no cluster. With bundles, their directory is
-        `neo-cluster/ca`. No certificate outlives the CA. Each `NAME.key` must belong to the user
-        that runs the process."""
+        The `cert` commands need the `tls` extra, but no cluster. No certificate outlives the CA.
+        Each `NAME.key` must belong to the user that runs the process."""
 
     days: int = _validity(AUTHORITY_LIFETIME)
     renew: bool = flag('--renew',

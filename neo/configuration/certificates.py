@@ -1,4 +1,4 @@
-"""A certificate authority (CA) and its certificates, for `neoctl cert` and for bundles.
+"""A certificate authority (CA) and its certificates, for `neoctl cert`.
 
 All files are in one directory: ca.crt and ca.key for the CA, NAME.crt and NAME.key for a node or
 client.  Certificates that were renewed while still valid are kept in former.pem, so that revoking
@@ -111,7 +111,7 @@ def init(directory: Path, days: int, renew: bool, now: datetime) -> str:
     data = with_list(Authority(made, key), revoked(certificate) if renew else {}, now)
     save({certificate: data} if renew else {private: secret(key), certificate: data}, renew)
     return 'created %s, valid until %s. %s' % (
-        certificate, date(made), how_to_distribute(certificate, 'Renew certificates') if renew else
+        certificate, date(made), how_to_distribute(certificate) if renew else
         'All nodes and clients need it. Keep %s secret: it signs certificates' % private)
 
 
@@ -141,15 +141,10 @@ def revoke(directory: Path, name: str, now: datetime, is_stolen: bool = False) -
     return '%s revoked. %s' % (
         'the certificate of %s is' % name if len(serials) == 1 else
         '%d certificates of %s are' % (len(serials), name),
-        how_to_distribute(path, 'Revoke a lost or stolen key'))
+        how_to_distribute(path))
 
 
-def how_to_distribute(path: Path, section: str) -> str:
-    """Return the advice for a changed ca.crt.  `neoctl init` keeps its CA beside cluster.json."""
-    directory = path.parent.resolve()
-    if directory.name == CA and exists(directory.with_name('cluster.json')):
-        return ('Nodes and applications need new bundles for this to take effect: see "%s" in'
-                ' docs/security.md' % section)
+def how_to_distribute(path: Path) -> str:
     return 'Copy %s to all nodes and clients' % path
 
 
@@ -171,9 +166,8 @@ def authority(directory: Path, now: datetime | None = None) -> Authority:
     try:
         certificate = read_certificate(path)
     except (FileNotFoundError, NotADirectoryError):
-        raise UsageError('there is no CA in %s: run `neoctl cert %s`, or for a cluster made by'
-                         ' `neoctl init`, add --dir neo-cluster/ca' % (
-                             directory, in_directory('init', directory)))
+        raise UsageError('there is no CA in %s: run `neoctl cert %s`, or name its directory with'
+                         ' --dir' % (directory, in_directory('init', directory)))
     if not is_authority(certificate):
         raise UsageError('%s is not a CA certificate' % path)
     try:

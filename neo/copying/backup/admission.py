@@ -39,8 +39,8 @@ def _own_data(name: str, last: int, branch: Branch, plan: Plan) -> BackupError:
             tid_text(branch.last), tid_text(last))
     text += '. For a copy, name another cluster'
     if plan.blobs and not plan.standby:
-        text += ('. To resume a restore, give its --branch. To replace the data of a neoserver, or'
-                 ' of an installation with bundles, run `neoctl restore --in-place`. Otherwise,'
+        text += ('. To resume a restore, give its --branch. To replace the data of a neoserver,'
+                 ' run `neoctl restore --in-place`. Otherwise,'
                  ' permanently erase all data of %s: run `neoctl truncate 0x0` there' % name)
         if lacks_commits:
             text += '. That loses those commits, unless you back up first, and restore with --at'

@@ -337,8 +337,7 @@ def test_what_makes_no_sense(typed: str, said: str, capsys: pytest.CaptureFixtur
 
 def test_no_authority_yet(capsys: pytest.CaptureFixture[str]) -> None:
     assert refused('node master', capsys) == (
-        'there is no CA in certificates: run `neoctl cert init`, or for a cluster made by `neoctl'
-        ' init`, add --dir neo-cluster/ca')
+        'there is no CA in certificates: run `neoctl cert init`, or name its directory with --dir')
     assert refused('list --dir my/folder', capsys) == (
         'there are no certificates in my/folder: run `neoctl cert init --dir my/folder`')
     assert not FOLDER.exists()
