@@ -61,7 +61,7 @@ def test_going_back_to_last_night_and_forth_again(site: Installation) -> None:
 
     # The backup of the declined run must not have become "last night".
     refusal = fails('--restore', site.folder, '-f', site.conf)
-    words = advised(refusal, 'with bundles, run `neoctl restore --in-place`')
+    words = advised(refusal, 'a neoserver, run `neoctl restore --in-place`')
     said = site.restore_in_place(*job_options(words))
     assert '1 transaction would be removed' in question_in(said) and 'can be undone' in said
     assert 'The backup now ends later, at ' + tid_text(today[0][0]) in question_in(said)
