@@ -131,6 +131,8 @@ def is_owner(user: str, path: str) -> bool:
 def give_directory(path: str, user: str) -> None:
     """Create a directory for a user, or hand it over with its files, as after a reinstallation of
     the operating system.  The directory comes last, because its owner shows that this is done."""
+    if is_owner(user, path):            # a shared backup, which another server may be writing
+        return
     make_directories(path)
     for _, directories, files, parent in os.fwalk(os.path.realpath(path)):
         for name in directories + files:
