@@ -115,7 +115,7 @@ def _move(site: Site) -> None:
         machine.write(CONFIGURATION, BUILDOUT + wrapper)
         site.type(second)
     site.traffic.verify()
-    site.expect('db1', SUMMARY, r'(?s)clients +1.*keep-history 30 days, collect-every 1 day')
+    site.expect('db1', SUMMARY, r'(?s)clients +2.*keep-history 30 days, collect-every 1 day')
     words = advised(output, 'rely on it until `neoctl print summary`')
     site.expect('db1', shlex.join(['neoctl', *words]), '(?m)^backup .* as of ')
     site.expect('db1', 'neobackup --list /srv/backup/main', 'from 0x')

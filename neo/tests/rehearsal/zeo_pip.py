@@ -127,7 +127,7 @@ def _move(site: Site) -> None:
                                                   command.replace('COMMAND', RUNWSGI)))
         site.on('db1', 'supervisorctl update')
     site.traffic.verify()
-    site.expect('db1', SUMMARY, r'(?s)clients +1.*keep-history all')
+    site.expect('db1', SUMMARY, r'(?s)clients +2.*keep-history all')
     site.expect_ok(['db1'])
     protect = site.lab.manual.quoted(*AFTER, 'chmod')
     site.on('db1', protect.replace('/srv/plone', INSTANCE),
