@@ -14,6 +14,7 @@ from .steps import BACKUP, HOSTS, INSTALLATION, Site, await_backup, open_site
 BEGIN = 'UPGRADE', 'Installations of NEO 2.9'
 DAEMONS = 'UPGRADE', 'Keep the daemons of an installation'
 SERVERS = 'UPGRADE', 'Turn an installation into neoservers'
+AGREE = {'--accept-data': '--accept-data -y'}
 SUMMARY = 'neoctl print summary'
 DATABASE = 'stat -c %i /var/lib/neo/main/storage.sqlite'
 FILES = 'find /etc/neo /etc/supervisor neo-cluster -type f -exec sha256sum {} + 2>&1 | sort'
@@ -40,6 +41,7 @@ def into_servers(lab: Lab) -> None:
                 lab.follow(lab.machines[host], *SERVERS, 1)
             site.on('zope', deploy)
             debian.keep_old_zope(site, install)
+            lab.follow(lab.machines[HOSTS[0]], *SERVERS, 3, replace=AGREE)
             site.on('zope', 'supervisorctl start zope')
         site.traffic.verify()
         expect([site.on(host, DATABASE) for host in HOSTS] == databases, 'a database is new')
@@ -76,6 +78,7 @@ def one_machine(lab: Lab) -> None:
     lab.follow(machine, *SERVERS, 1)
     lab.follow(machine, *SERVERS, 2,
                replace={'--user zope': '--user root', '/opt/zope': '/opt/app'})
+    lab.follow(machine, *SERVERS, 3, replace=AGREE)
     site.expect_data()
     expect(site.type(DATABASE) == database, 'the database is new')
     _expect_continued_backup(lab, machine)
