@@ -4,6 +4,7 @@ from contextlib import closing
 from functools import partial
 from pathlib import Path
 
+from ..backup.location import Location
 from ..backup.store.errors import BackupError
 from ..cli.confirmation import guard, is_terminal
 from ..cluster.formatting import printable
@@ -17,6 +18,7 @@ from ..restoring.generations import LatestInDoubt
 from ..restoring.one_object import restore_object
 from ..restoring.places import place_at
 from ..restoring.procedure import Target, execute, plan
+from ..restoring.request import RestoreRequest
 from ..restoring.resolve import Offer, Request
 from ..restoring.targets import ClusterTarget, FileTarget
 from ..runtime.system.output import program
@@ -31,13 +33,14 @@ class Command(BackupProgram):
     def run(self, job: str) -> int:
         if self.options.restore:
             return self.restore()
-        return self.run_job(job, self.options.directory)
+        return self.run_job(job, self.options.location)
 
     def restore(self) -> int:
         options = self.options
+        request = RestoreRequest(Request(options.at, options.branch), copy_options(options),
+                                 options.lost_store or ())
         with closing(Backups(self.access, self.console, self.moved, self.connect.state)) as backups:
-            copier = Copier(Request(options.at, options.branch), copy_options(options), backups,
-                            RestoreCommands(options), self.console, options.lost_store or ())
+            copier = Copier(request, backups, RestoreCommands(options), self.console)
             point = self.point_to_restore(copier)
             if options.object is not None:
                 print(restore_object(copier, point, options.object, self.connect))
@@ -54,9 +57,9 @@ class Command(BackupProgram):
             print('its blob directory is %s' % printable(options.blob_dir))
         return 0
 
-    def backup_to_restore(self, request: Request) -> str:
+    def backup_to_restore(self, request: Request) -> Location:
         """The command line may name the place of the site, instead of one of its backups."""
-        location: str = self.options.directory
+        location: Location = self.options.location
         place = place_at(location, self.access)
         # A time is looked up in the earlier clusters even while the first backup is incomplete.
         is_time_in_directory = request.at and not place.is_bucket
@@ -71,7 +74,7 @@ class Command(BackupProgram):
 
     def point_to_restore(self, copier: Copier) -> Point:
         options = self.options
-        location = self.backup_to_restore(copier.request)
+        location = self.backup_to_restore(copier.wanted)
         chosen = copier.choose(location)
         if isinstance(chosen, Offer):
             # For a script, the refusal may be the only sign that the backup is stale.
@@ -80,7 +83,8 @@ class Command(BackupProgram):
             guard(options, chosen.point.branch.files[-1].cluster, offer_text(chosen),
                   'Restore that transaction instead?')
             return chosen.point
-        if Path(chosen.backup.location) != Path(location if options.bucket else options.directory):
+        named = location if options.bucket else options.location
+        if Path(str(chosen.backup.location)) != Path(str(named)):
             self.inform('that state is in the backup of an earlier cluster, %s'
                         % chosen.backup.location)
         if options.at and chosen.tid < options.at[0]:

@@ -25,11 +25,13 @@ ROLES = {'neo.master', 'neo.storage', 'neo.client', 'neo.admin', 'neo.ctl'}
 ALL = BASE | ROLES | {'neo', 'neo.runtime', 'neo.simulation', 'neo.scripts', 'neo.tests',
                       'neo.backup', 'neo.standby', 'neo.local', 'neo.formats', *FILES,
                       'neo.configuration', 'neo.commands', 'neo.setup', 'neo.jobs', 'neo.copying',
-                      'neo.inspection', 'neo.cli', 'neo.history', 'neo.restoring', 'neo.server'}
+                      'neo.inspection', 'neo.cli', 'neo.history', 'neo.restoring', 'neo.server',
+                      'neo.bucket'}
 LIBRARY = ALL - {'neo.scripts', 'neo.simulation', 'neo.tests', 'neo.server'}
-BACKUP = BASE | {'neo.client', 'neo.jobs', 'neo.cli', 'neo.history', 'neo.backup', *FILES}
+BACKUP = BASE | {'neo.client', 'neo.jobs', 'neo.cli', 'neo.history', 'neo.backup', 'neo.bucket',
+                 *FILES}
 COPYING = BASE | {'neo.client', 'neo.jobs', 'neo.cli', 'neo.history', 'neo.backup', 'neo.copying',
-                  'neo.disk', 'neo.inspection', 'neo.saved_files'}
+                  'neo.bucket', 'neo.disk', 'neo.inspection', 'neo.saved_files'}
 MAY_IMPORT = {
     'neo.own_version': set(),
     'neo.platforms': set(),
@@ -46,15 +48,17 @@ MAY_IMPORT = {
     'neo.storage': BASE | {'neo.storage'},
     'neo.storage.state': BASE | {'neo.storage', 'neo.formats'},
     'neo.storage.engine': ENGINE_BASE,
-    'neo.client': BASE | {'neo.client', 'neo.runtime', 'neo.disk', 'neo.platforms',
+    'neo.bucket': BASE | {'neo.bucket', 'neo.client.exception', 'neo.runtime', 'neo.variables'},
+    'neo.client': BASE | {'neo.client', 'neo.bucket', 'neo.runtime', 'neo.disk', 'neo.platforms',
                           'neo.variables'},
     'neo.client.blobs.directory': BASE | {'neo.client', 'neo.runtime', 'neo.disk', 'neo.formats'},
     'neo.admin': BASE | {'neo.admin'},
     'neo.ctl': BASE | {'neo.ctl'},
     'neo.runtime': BASE | ROLES | {'neo.runtime', *FILES},
-    'neo.simulation': BASE | ROLES | {'neo.simulation', 'neo.standby', 'neo.jobs', 'neo.history'},
+    'neo.simulation': BASE | ROLES | {'neo.simulation', 'neo.standby', 'neo.jobs', 'neo.history',
+                                      'neo.bucket'},
     'neo.cli': BASE | {'neo.cli', 'neo.runtime'},
-    'neo.jobs': BASE | {'neo.client', 'neo.jobs', 'neo.runtime'},
+    'neo.jobs': BASE | {'neo.client', 'neo.bucket', 'neo.jobs', 'neo.runtime'},
     'neo.history': BASE | {'neo.client', 'neo.history', 'neo.disk'},
     'neo.inspection': BASE | {'neo.client', 'neo.jobs', 'neo.inspection'},
     'neo.backup': BACKUP,
@@ -202,6 +206,21 @@ def test_an_old_release_would_be_noticed(tmp_path):
                     'y = f"{x} before 2.0"\n'
                     'z = 2.5, "2.9", "192.0.2.1"     # 2.5 s\n')
     assert list(old_releases(path)) == [1, 2, 3]
+
+
+def test_the_parts_of_a_neoserver_are_layers():
+    """Each imports only those before it, and the modules beside them, which come first."""
+    parts = ['members', 'backups', 'supervision', 'restores']
+
+    def layer(name):
+        part = name.split('.')[2]
+        return parts.index(part) if part in parts else -1
+
+    found = ['%s:%d imports %s' % (module, line, name)
+             for path, module in modules() if module.startswith('neo.server.')
+             for line, name in imports(path, module)
+             if name.startswith('neo.server.') and layer(name) > layer(module)]
+    assert not found, '\n'.join(found)
 
 
 def test_no_product_code_runs_neobackup_by_a_command_line():
