@@ -14,7 +14,6 @@ from ..server import NEOServer
 from neo.cli.job_pipe import CONSENT, QUESTION
 from neo.restoring.in_place.target import ACTIONS
 from neo.restoring.procedure import Method
-from neo.setup.install.job_process import BACKUP_JOB
 
 UNDO = 'To undo the restore, run `neoctl '
 
@@ -85,7 +84,7 @@ def in_place(peer: NEO, *options: str) -> Iterator[Job]:
     if isinstance(peer, NEOServer):
         command = [*peer.neoctl, 'restore', '--in-place', '-y', *options]
     else:
-        command = [sys.executable, '-u', '-m', BACKUP_JOB, *configure(peer), '--in-place', *options]
+        command = [sys.executable, '-u', '-m', 'neo.scripts.setup.backup_job', *configure(peer), '--in-place', *options]
     # `-m` finds the package in the working directory.
     with subprocess.Popen(command, cwd=peer.root, text=True, stdin=subprocess.PIPE,
                           stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
