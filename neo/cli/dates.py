@@ -158,7 +158,9 @@ def _zone(text: str) -> tzinfo:
     if found := re.fullmatch(OFFSET, text):
         return _offset(*found.groups('00'))
     if re.fullmatch(ZONE_ABBREVIATION, text):   # CST is a zone of China, Cuba and Chicago
-        raise Unclear('instead of %s, give the offset from UTC, as in %s' % (text, OFFSET_EXAMPLE))
+        raise Unclear('an abbreviation such as %s can mean several zones. Write the time as in'
+                      ' "2026-12-31 14:30 Europe/Paris", %s or "2026-12-31 14:30 UTC"'
+                      % (text, OFFSET_EXAMPLE))
     return ZoneInfo(_zone_name(text))
 
 

@@ -80,7 +80,7 @@ def span(text: str, whole_day: bool = False) -> tuple[int, int]:
         advice = str(error)
     except (ValueError, OverflowError, OSError):
         pass
-    raise ArgumentTypeError('%r is not a TID: %s' % (text, advice))
+    raise ArgumentTypeError('%r is not a valid time or TID: %s' % (text, advice))
 
 
 def is_future(tid: int, last_tid: int) -> bool:

@@ -14,13 +14,16 @@ from .arguments import NODE
 
 SHELLS = 'bash', 'zsh', 'fish'
 TIMEOUT = 2                     # seconds that a tab waits for the cluster
+# Files are offered for the arguments with these metavars.
+PATHS = 'FILE', 'DIR', 'DIRECTORY', 'BUNDLE', 'PLACE'
 ZSH_SETUP = '(( $+functions[compdef] )) || { autoload -U compinit && compinit }\n'
 
 
 def script(shell: str) -> str:
     """Return the code that makes this shell ask neoctl for completions."""
     from argcomplete.shell_integration import shellcode
-    code = shellcode(['neoctl'], shell=shell)
+    # With its defaults, the shell would offer files wherever neoctl offers nothing.
+    code = shellcode(['neoctl'], shell=shell, use_defaults=False)
     if shell == 'zsh':
         return ZSH_SETUP + code
     return code
@@ -41,9 +44,11 @@ def _values(prefix: str, action: Action, parser: ArgumentParser, parsed_args: Na
     from argcomplete.completers import FilesCompleter
     if action.metavar == NODE:
         return _node_ids(parsed_args, parser.get_default('command_class').node_kinds)
+    if action.metavar in PATHS:
+        return list(FilesCompleter()(prefix))
     if '|' in str(action.metavar):      # as in true|false
         return str(action.metavar).split('|')
-    return list(FilesCompleter()(prefix))
+    return []
 
 
 def _node_ids(options: Namespace, kinds: Collection[int]) -> list[str]:

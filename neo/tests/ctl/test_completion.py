@@ -38,7 +38,8 @@ def test_a_command() -> None:
     ('print summary --ch', ['--check']), ('cert n', ['node']), ('drop --n', ['--now']),
     ('set pack-gc t', ['true']), ('set cluster R', ['RUNNING']), ('top co', ['conflicts']),
     ('top classes --si', ['--since']), ('-f pyproject.t', ['pyproject.toml']), ('nonsense', []),
-    ('-f no-such-file drain S', [])])
+    ('-f no-such-file drain S', []), ('truncate pyproject.t', []),
+    ('install pyproject.t', ['pyproject.toml'])])
 def test_options_and_values(typed: str, words: list[str]) -> None:
     assert proposed(typed) == words
 

@@ -45,8 +45,16 @@ def test_dates(text: str) -> None:
     '2026-12-20 13:30 +030', '-3600', '03012027', '2027_01_03', '2027_01_04_02', '270104_1405',
     '+2999010402', '02999010402', '2999010402.', '29990104e2', '٢٠٢٦١٢٢٠', '1٧97773400'])
 def test_what_is_none_or_may_be_another_one(text: str) -> None:
-    with pytest.raises(ArgumentTypeError, match='is not a TID'):
+    with pytest.raises(ArgumentTypeError, match='is not a valid time or TID'):
         tid(text)
+
+
+def test_the_refusal_of_an_abbreviation_shows_times_that_are_accepted() -> None:
+    with pytest.raises(ArgumentTypeError) as refusal:
+        tid('2026-12-19 22:00 CET')
+    examples = str(refusal.value).split('"')[1::2]
+    assert len(examples) == 3
+    assert all(map(tid, examples))
 
 
 @pytest.mark.parametrize('text', [
@@ -150,7 +158,7 @@ def test_a_time_before_all_transactions_is_a_slip(text: str) -> None:
     ('295764907536162304', 'write tid:295764907536162304'),
     ('0412345678e00001', 'write 0x0412345678e00001'),
     ('tid:0412345678901234', 'write 0x0412345678901234 if'),
-    ('2026-12-20 13:30 CST', 'instead of CST, give the offset'),
+    ('2026-12-20 13:30 CST', 'such as CST can mean several zones'),
     ('2026-12-20 13:30 +01:75', '+01:75 is not an offset'),
     ('2026-12-20 14:30-15:30', '-15:30 is not an offset'),
     ('2026-12-20 13:30 GMT+30', '+30:00 is not an offset'),

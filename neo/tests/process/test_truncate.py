@@ -115,7 +115,7 @@ def test_a_cluster_is_brought_back(cluster, db):
     kept = committed(db, root, a=1)
     last = [committed(db, root, a=number, b=number) for number in range(2, 5)][-1]
     transaction.abort()
-    for tid, reason in (last + 1, 'above the last'), (1 << 63, 'not a TID'), (-1, 'not a TID'):
+    for tid, reason in (last + 1, 'above the last'), (1 << 63, 'not a valid'), (-1, 'not a valid'):
         status, said = neoctl(cluster, 'truncate', 'tid:%d' % tid)
         assert status and reason in said and said.count('\n') == 1
     status, said = neoctl(cluster, 'truncate', 'tid:%#x' % kept)
