@@ -15,7 +15,7 @@ from math import ceil
 from pathlib import Path
 from shlex import join
 from stat import S_IMODE
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from cryptography import x509
 from cryptography.exceptions import InvalidSignature
@@ -436,17 +436,6 @@ def like(path: Path, descriptor: int, mode: int) -> None:
     os.fchmod(descriptor, S_IMODE(previous.st_mode) & (0o640 if mode == PRIVATE else 0o666))
 
 
-def lacks_revocations(path: Path, other_copy: bytes) -> bool:
-    """Return whether another copy of this CA's file revokes a certificate that `path` does not."""
-    key: Any = read_certificate(path).public_key()
-    try:
-        lists = [x509.load_pem_x509_crl(text) for text in LIST.findall(other_copy)]
-    except ValueError:          # a corrupt copy needs to be replaced
-        return False
-    serials = {entry.serial_number for crl in lists if crl.is_signature_valid(key) for entry in crl}
-    return not serials <= revoked(path).keys()
-
-
 def revoked(path: Path) -> dict[int, bool]:
     """Return the serial numbers that this ca.crt revokes, and whether each key was stolen."""
     return {entry.serial_number: bool(entry.extensions)
@@ -468,39 +457,3 @@ def signed_list(certificate: x509.Certificate, key: ec.EllipticCurvePrivateKey,
             entry = entry.add_extension(x509.CRLReason(x509.ReasonFlags.key_compromise), False)
         builder = builder.add_revoked_certificate(entry.build())
     return builder.sign(key, hashes.SHA256()).public_bytes(Encoding.PEM)
-
-
-# -- a ca.crt with several CAs ------------------------------------------------------------------
-def authority_names(ca: str | None) -> set[x509.Name]:
-    """Return the CAs in the text of a ca.crt; none if it is missing or corrupt."""
-    try:
-        return {found.subject for found in x509.load_pem_x509_certificates((ca or '').encode())}
-    except ValueError:
-        return set()
-
-
-def _lists(ca: bytes) -> dict[bytes, x509.CertificateRevocationList]:
-    try:
-        return {text: x509.load_pem_x509_crl(text) for text in LIST.findall(ca)}
-    except ValueError:
-        raise UsageError("a machine's ca.crt is corrupt: copy that file from another machine")
-
-
-def with_revocations(ca: str, other_copy: bytes) -> str:
-    """Return a ca.crt with those of its revocation lists replaced that are longer in a copy."""
-    for text, own in _lists(ca.encode()).items():
-        for other_text, other in _lists(other_copy).items():
-            if other.issuer == own.issuer and len(other) > len(own):
-                ca = ca.replace(text.decode(), other_text.decode())
-    return ca
-
-
-def is_accepted(text: str, ca: str) -> bool:
-    """Return whether a certificate is from a CA in this ca.crt, and neither expired nor revoked."""
-    try:
-        certificate = x509.load_pem_x509_certificate(text.encode())
-    except ValueError:
-        return False
-    serials = {entry.serial_number for crl in _lists(ca.encode()).values() for entry in crl}
-    return (certificate.issuer in authority_names(ca) and certificate.serial_number not in serials
-            and certificate.not_valid_after_utc > datetime.now(timezone.utc))

@@ -1,4 +1,4 @@
-"""`neoctl restore`: runs a restore in place, asks the operator, and explains its failures."""
+"""`neoctl restore`: connects a restore in place to its cluster and to the operator."""
 import logging
 import shlex
 import sys
@@ -16,19 +16,16 @@ from ..client.exception import StorageClosed
 from ..cluster.formatting import printable
 from ..commands.base.connection import connection_by_file, settings_by_file
 from ..configuration.client_options import complete_client, connection_settings, credentials
-from ..configuration.conf_syntax import UsageError
-from ..copying.patience import IF_DAMAGED, SEE_LOGS, GaveUp, Patience
+from ..copying.patience import Patience
 from ..history.errors import Interrupted, reason
 from ..protocol.packets import DescribeCluster
 from ..runtime.system.logs import configure_command
 from .backups import Backups
 from .catalog import Point
 from .copier import Copier
-from .in_place.cluster_checks import is_corrupt
 from .in_place.steps import InPlaceRestore, Site
 from .outage import Watch
 from .procedure import Plan
-from .recovery import NO_CLUSTER
 from .request import RestoreRequest
 
 # Takes the loss, and some lines about the cluster.  It returns only if the operator agrees.
@@ -79,43 +76,12 @@ class RestoreDialog:
         self._patience = Patience(self._console.progress)
         return InPlaceRestore(self._site(), self._copier, point)
 
-    def _in_place(self) -> None:
-        restore = self._new_attempt()
-        if self._request.is_preview:
-            restore.preview()
-            return
-        try:
-            self._run(restore)
-        except GaveUp as error:
-            raise UsageError('the restore has not finished, because %s. %s. %s'
-                             % (error, SEE_LOGS, self._if_damaged(restore.begun))) from error
-        except UsageError as error:
-            if not (restore.begun and self._is_corrupt()):
-                raise
-            raise UsageError('%s. A storage reports damage. %s'
-                             % (error, self._if_damaged(restore.begun))) from error
-
     def _run(self, restore: InPlaceRestore) -> None:
         with self._watch.guarding():
-            restore.run(self._ask_for_consent, self._check_wanted)
-
-    def _check_wanted(self) -> None:
-        """Raise if nobody waits for the restore any more."""
+            restore.run(self._ask_for_consent)
 
     def _ask_for_consent(self, plan: Plan) -> None:
         self._confirm('\n'.join(plan.risks), portrait(self._admin.describe()))
-
-    def _is_corrupt(self) -> bool:
-        with suppress(*NO_CLUSTER):
-            return is_corrupt(self._admin.describe())
-        return False
-
-    def _if_damaged(self, begun: Plan | None) -> str:
-        """A new cluster does not know the point, and this command's backup may be a later one."""
-        if begun is None:
-            return IF_DAMAGED
-        command = self.restoring(*begun.point.name, not self._copier.options.history)
-        return '%s, and there restore with %s' % (IF_DAMAGED, command)
 
     # -- output -----------------------------------------------------------------------------------
     def show(self, line: str) -> None:
@@ -131,9 +97,7 @@ class RestoreDialog:
             words += ['--from', location]
         if state_only:
             words.append('--no-history')
-        if self._request.in_place:
-            return '`neoctl restore --in-place %s`' % shlex.join(words)
-        return '`neoctl restore %s`' % shlex.join(words)
+        return '`neoctl restore --in-place %s`' % shlex.join(words)
 
     def opening(self, location: str) -> str:
         key_file = self._backups.access.key_file

@@ -1,27 +1,21 @@
 """The backups of a site's successive clusters (docs/design/restores.md, "Generations").
 
 Each cluster writes to a prefix of its own, such as `main/2-5f0c91ab`: a number, and its id."""
-import os
 import re
-import tempfile
 from collections.abc import Callable
 from contextlib import closing
 from typing import NamedTuple
 
 from ..backup.access import Access
-from ..backup.location import InBucket, Location
+from ..backup.location import InBucket
 from ..backup.medium.bucket import BucketMedium
 from ..backup.store.file_format import Extent, Name
-from ..backup.store.overlap import refuse_any_blobs
-from ..bucket.content import Part
 from ..bucket.prefix import BucketClient
-from ..client.exception import BucketRefused, BucketUnavailable
 from ..cluster.ids import tid_text
 from ..configuration.conf_syntax import UsageError
 
 NAME = re.compile(r'([1-9][0-9]*)-([0-9a-f]{8})')
 NO_BACKUP = 'there is no complete backup in %s'
-PROBE_SIZE = 4096               # bytes; Garage cannot copy a much smaller object as a part
 
 
 class LatestInDoubt(UsageError):
@@ -64,13 +58,6 @@ class Generations:
         number = 1 + max([generation.number for generation in self._all], default=0)
         return Generation(number, cluster, self.url.child('%d-%s' % (number, cluster)))
 
-    def named(self, url: Location) -> Generation:
-        """Raises UsageError."""
-        for generation in self.written:
-            if generation.url == url:
-                return generation
-        raise UsageError(NO_BACKUP % url)
-
     def latest(self, access: Access, inform: Callable[[str], None],
                is_for_time: bool = False) -> Generation:
         """Return the last one whose first backup has finished.  Raises UsageError."""
@@ -102,55 +89,3 @@ def _last_tid(client: BucketClient, directory: str) -> int:
     names = [file.key.partition('/')[2] for file in files]
     return max([parsed.last for name in names
                 if (parsed := Name.parse(name) or Extent.parse(name))], default=0)
-
-
-def probe(url: InBucket) -> list[str]:
-    """Make the requests of a backup, beside the generations.  Return notes on the refused ones
-    that a backup can do without."""
-    scratch = url.child('.probe-' + os.urandom(8).hex())
-    with closing(BucketMedium(scratch.in_store())) as medium:
-        refuse_any_blobs(medium)
-        notes = []
-        with medium.coordination.alone():       # under a lease, changes are signed differently
-            try:
-                _write_and_read(medium)
-                if not _can_join(medium.client):
-                    notes.append('the store refuses UploadPartCopy, so backups will fail if a blob'
-                                 ' or a transaction exceeds 256 MiB')
-            finally:
-                is_deleted = _delete_files(medium)
-    if not is_deleted:
-        notes.append('the credentials cannot delete in %s, so another machine has to expire old'
-                     ' backups: see "Protect backups from deletion" in'
-                     ' docs/advanced-backups.md' % url)
-    return notes
-
-
-def _write_and_read(medium: BucketMedium) -> None:
-    data = os.urandom(PROBE_SIZE)
-    medium.client.put('plain', data)
-    with tempfile.TemporaryFile(buffering=0) as file:
-        file.write(data)
-        medium.client.put_file('multipart', file, [Part(range(PROBE_SIZE))], in_parts=True)
-    for name in 'plain', 'multipart':
-        with medium.open(name, start=1) as stream:
-            if stream.read(PROBE_SIZE) != data[1:] or not medium.exists(name):
-                raise UsageError('%s does not show an object that was just written' % medium.path)
-
-
-def _can_join(client: BucketClient) -> bool:
-    try:
-        with tempfile.TemporaryFile() as empty:
-            client.put_file('joined', empty, ['multipart'])
-    except (BucketRefused, BucketUnavailable):  # a store may also ignore the source
-        return False
-    return True
-
-
-def _delete_files(medium: BucketMedium) -> bool:
-    try:
-        for name in list(medium.names()):
-            medium.remove(name)
-    except BucketRefused:
-        return False
-    return True

@@ -218,11 +218,9 @@ def group_options(reader: Parser) -> None:
     general[:] = actions.values()
 
 
-def parse(arguments: list[str] | None,
-          default_key: str | None = None) -> tuple[str, argparse.Namespace]:
+def parse(arguments: list[str] | None) -> tuple[str, argparse.Namespace]:
     """Return the job (a key of TAKES) and the options.  Refuse options of other jobs."""
     reader = parser()
-    reader.set_defaults(encryption_key=default_key)
     options = reader.parse_args(arguments)
     given = {name for name, value in vars(options).items()
              if value is not None and value is not False}

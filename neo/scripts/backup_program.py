@@ -1,4 +1,4 @@
-"""What neobackup and the backup job share: their requests, their output and their exit status."""
+"""The requests of neobackup, its output and its exit status."""
 import logging
 import os
 import sys
@@ -45,7 +45,7 @@ NAMED_FLAGS = 'expire', 'full', 'make-default', 'trust-clock'
 
 
 def is_service() -> bool:
-    """Nobody watches the installed job, and its unit has no -y."""
+    """Nobody watches a service, so a countdown would only delay it."""
     return journal.is_journal(sys.stderr) or os.getenv('SUPERVISOR_PROCESS_NAME') == 'neobackup'
 
 

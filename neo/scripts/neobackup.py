@@ -38,7 +38,7 @@ class Command(BackupProgram):
     def restore(self) -> int:
         options = self.options
         request = RestoreRequest(Request(options.at, options.branch), copy_options(options),
-                                 options.lost_store or ())
+                                 tuple(options.lost_store or ()))
         with closing(Backups(self.access, self.console, self.moved, self.connect.state)) as backups:
             copier = Copier(request, backups, RestoreCommands(options), self.console)
             point = self.point_to_restore(copier)

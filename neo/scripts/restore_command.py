@@ -79,7 +79,7 @@ class Restore(SetupCommand):
         source = None
         if self.source is not None:
             source = _parsed('--from', parse_location, self.source.rstrip('/'))
-        lost_stores = [_parsed('--lost-store', parse_url, url) for url in self.lost_stores]
+        lost_stores = tuple(_parsed('--lost-store', parse_url, url) for url in self.lost_stores)
         if lost_stores and not self.lost_blobs:
             raise UsageError('--lost-store is an option of --lost-blobs')
         wait = self.wait
@@ -87,8 +87,7 @@ class Restore(SetupCommand):
             wait = math.inf if is_terminal() else 0
         return RestoreRequest(
             Request(at, branch), Plan(history=not self.no_history, lost_blobs=self.lost_blobs),
-            lost_stores, at_text=self.at, source=source, in_place=self.in_place, wait=wait,
-            is_preview=self.dry_run)
+            lost_stores, at_text=self.at, source=source, wait=wait, is_preview=self.dry_run)
 
     def _restore_server(self, directory: str) -> None:
         """Setting its files aside is a question of its own."""

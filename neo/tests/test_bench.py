@@ -129,7 +129,8 @@ def test_restores():
     pytest.importorskip('psycopg2')
     found = json.loads(bench('day', 'full', 'erase', '--restores', '2', '--json'))['2']
     assert list(found['RelStorage, PostgreSQL']) == ['pg_restore']
-    assert len(found['NEO']) == 6 and min(found['NEO'].values()) > 0
+    figures = found['NEO, server']
+    assert len(figures) == 6 and min(figures.values()) > 0
 
 
 @only_in_test_long

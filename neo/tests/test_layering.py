@@ -224,14 +224,14 @@ def test_the_parts_of_a_neoserver_are_layers():
 
 
 def test_no_product_code_runs_neobackup_by_a_command_line():
-    """It builds a request.  Only two programs have such a command line of their own."""
-    programs = {'neo.scripts.neobackup', 'neo.scripts.setup.backup_job'}
+    """It builds a request.  Only that program has such a command line."""
     parsers = ['neo.scripts.backup_options.parse', 'neo.scripts.backup_options.parser']
     found = ['%s:%d imports %s' % (module, line, name)
              for path, module in modules() if not within(module, ['neo.tests'])
              for line, name in imports(path, module)
              if within(name, ['neo.scripts.neobackup'])
-             or module not in programs and name in ('neo.scripts.backup_options', *parsers)]
+             or module != 'neo.scripts.neobackup'
+             and name in ('neo.scripts.backup_options', *parsers)]
     assert not found, '\n'.join(found)
 
 

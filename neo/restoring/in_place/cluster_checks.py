@@ -1,9 +1,9 @@
 """What the admin node's description says about a restore in place."""
 import time
-from collections.abc import Callable
 from contextlib import suppress
 
 from ...cli.identity import applications_of
+from ...cluster.ids import tid_text
 from ...cluster.monitoring.problems import CORRUPT, DAMAGED_INDEX
 from ...cluster.table.blob_settings import live_buckets
 from ...cluster.table.partition_table import PartitionTable
@@ -12,10 +12,9 @@ from ...commands.blobs.check import check_buckets
 from ...configuration.conf_syntax import UsageError
 from ...protocol.packets import DescribeCluster, DescribeHolds
 from ...protocol.types import ClusterState, HoldKind
-from ..recovery import NO_CLUSTER, risks_of_other_site
+from ..recovery import NO_CLUSTER
 
 POLL = .1                       # seconds
-CHECK = 2.0
 SECOND_SITE = ('the second site follows this restore: it removes the same data, and so cannot'
                ' bring that back afterwards. Stop its applications too, or they may read partial'
                ' data')
@@ -33,12 +32,9 @@ def active_table(description: DescribeCluster.Answer) -> PartitionTable:
     return table
 
 
-def wait_for_applications(admin: Connection, seconds: float,
-                          check_wanted: Callable[[], None] = lambda: None) -> None:
-    """Raise UsageError if any application is still connected after so many seconds.  From time
-    to time, call `check_wanted`, which raises if nobody waits for the restore any more."""
+def wait_for_applications(admin: Connection, seconds: float) -> None:
+    """Raise UsageError if any application is still connected after so many seconds."""
     until = time.monotonic() + seconds
-    check_at = time.monotonic() + CHECK
     while True:
         description = admin.describe()
         applications = applications_of(description)
@@ -49,9 +45,6 @@ def wait_for_applications(admin: Connection, seconds: float,
             active_table(description)
             raise UsageError('applications are connected (%s): stop them, and repeat this command'
                              % ', '.join(applications))
-        if time.monotonic() >= check_at:
-            check_wanted()
-            check_at = time.monotonic() + CHECK
         time.sleep(POLL)
 
 
@@ -61,7 +54,20 @@ def second_site_warnings(admin: Connection, description: DescribeCluster.Answer,
     site of a cluster that was rebuilt does not follow it, and usually has later data."""
     if any(holder.kind == HoldKind.STANDBY for holder in admin.ask(DescribeHolds()).holders):
         return [SECOND_SITE]
-    return risks_of_other_site(description, has_other_site)
+    return _risks_of_other_site(description, has_other_site)
+
+
+def _risks_of_other_site(found: DescribeCluster.Answer, has_other_site: bool) -> list[str]:
+    """Return why a new cluster should perhaps become a standby, instead of being restored."""
+    other = found.site.other if found.site else None
+    if other and other.last_tid:
+        return ['The other site, %s, has data up to %s. Unless that is unusable, make this cluster'
+                ' its standby instead (docs/second-site.md)'
+                % (other.cluster, tid_text(other.last_tid))]
+    if has_other_site and not other:
+        return ['The other site does not answer. Unless it is lost too, it has later data than the'
+                ' backup, and both sites could accept writes']
+    return []
 
 
 def time_of_last_backup(admin: Connection) -> float:

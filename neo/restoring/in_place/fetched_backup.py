@@ -1,4 +1,4 @@
-"""The first step of a restore if the lost site's backup was fetched only after the deploy."""
+"""The first step of a restore if the lost site's backup was fetched into that of a new cluster."""
 import shlex
 from collections.abc import Callable
 from contextlib import AbstractContextManager, nullcontext, suppress

@@ -51,9 +51,9 @@ class SiteBackup:
     def place_for(self, cluster_id: bytes) -> Location:
         """What a new cluster has instead of the site must not become the site's latest backup."""
         own = self.place.own_backup(self._admin)
-        if own.awaited or self._stays_empty:
+        if own is None or self._stays_empty:
             return self.place.for_replaced_data(cluster_id)
-        return own.location
+        return own
 
     def save(self, location: Location) -> bool:
         """Back up the cluster, and let nothing expire.  Report a failure, and return False."""
@@ -96,7 +96,7 @@ class SiteBackup:
 
 @contextmanager
 def alone(location: Location, access: Access) -> Iterator[None]:
-    """Wait for the nightly backup.  Raise BackupError if it keeps running."""
+    """Wait for a backup that is running.  Raise BackupError if it keeps running."""
     until = time.monotonic() + BUSY
     with access.opened(location) as directory, ExitStack() as lock:
         while True:

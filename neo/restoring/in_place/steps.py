@@ -3,7 +3,7 @@ removed before the operator has accepted what was verified."""
 import os
 import time
 from collections.abc import Callable
-from contextlib import AbstractContextManager, ExitStack, closing
+from contextlib import ExitStack, closing
 from dataclasses import dataclass, replace
 from functools import partial
 
@@ -42,15 +42,14 @@ WAITING = 'the restore is verified: stop the applications now (%s). Waiting for 
 
 @dataclass(frozen=True)
 class Site:
-    """`backup` is where its regular backup goes.  If that runs continuously, it has stopped while
-    the context `pause_backup()` is entered.  `claim_backup()` is called before a restored cluster
-    takes the place of an earlier one in that backup.  `check_files()` raises if the cluster's
-    files are to be replaced instead of erased."""
+    """`backup` is where its continuous backup goes, which `pause_backup()` stops.
+    `claim_backup()` is called before a restored cluster takes the place of an earlier one in that
+    backup.  `check_files()` raises if the cluster's files are to be replaced instead of erased."""
     backup: Location
     admin: Connection
     connect: Connector
     has_other_site: bool = False
-    pause_backup: Callable[[], AbstractContextManager[object]] | None = None
+    pause_backup: Callable[[], None] = lambda: None
     claim_backup: Callable[[], None] = lambda: None
     check_files: Callable[[], None] = lambda: None
     has_lost_backup: bool = False
@@ -107,8 +106,7 @@ class InPlaceRestore:
             if self._cluster.has_data:
                 self._say(self._target.removal(chosen))
 
-    def run(self, consent: Consent, check_wanted: Callable[[], None] = lambda: None) -> None:
-        """`check_wanted()` ends the wait for the applications if it raises."""
+    def run(self, consent: Consent) -> None:
         with self._opened:
             self._open_cluster()
             if not self._wait:
@@ -120,7 +118,7 @@ class InPlaceRestore:
                 earlier = self._cluster.plan
                 self._conclude(Undoing(earlier.undo) if earlier and earlier.undo else None)
                 return
-            final = self._final_plan(chosen, check_wanted)
+            final = self._final_plan(chosen)
             self._site.check_files()    # the backup or the comparison may have met damage
             self._carry_out(final, consent)
 
@@ -187,14 +185,14 @@ class InPlaceRestore:
             return False
         return self._cluster.is_fresh_copy(record_of(chosen.branch, chosen.tid))
 
-    def _final_plan(self, chosen: Point | Offer, check_wanted: Callable[[], None]) -> Plan:
+    def _final_plan(self, chosen: Point | Offer) -> Plan:
         site = self._site
         cluster = self._cluster
         applications = applications_of(site.admin.describe())
         if cluster.has_data:
             self._chooser.remember_default(chosen, bool(applications))
         if applications:
-            self._save(is_continuous=site.pause_backup is not None)
+            self._save(is_paused=False)
             cluster.refresh()           # that backup may have later commits than were known
             chosen = self._after_backup(chosen)
             early = plan(_point_of(chosen), self._target)
@@ -202,26 +200,25 @@ class InPlaceRestore:
             if early.method is Method.NOTHING and early.kept == cluster.state.last:
                 return early
             self._say(WAITING % ', '.join(applications))
-            cluster_checks.wait_for_applications(site.admin, self._wait, check_wanted)
-        if site.pause_backup:
-            self._opened.enter_context(site.pause_backup())
+            cluster_checks.wait_for_applications(site.admin, self._wait)
+        site.pause_backup()
         cluster.refresh()
         if applications:
             self._chooser.note_own_backup()     # the last commits belong to it too
-        self._save()
+        self._save(is_paused=True)
         chosen = self._after_backup(chosen)
         if isinstance(chosen, Offer):
             self._first_lines.append(NOT_THE_TIME)
         return plan(_point_of(chosen), self._target)
 
-    def _save(self, is_continuous: bool = False) -> None:
-        """Bring the backup of the present data up to date, unless another process does that."""
+    def _save(self, is_paused: bool) -> None:
+        """Bring the backup of the present data up to date, unless the continuous one does that."""
         if not self._cluster.has_data:
             return
         self._cluster.hold_packs()
         location = self._site_backup.place_for(self._cluster.state.cluster_id)
         is_saved = True
-        if not is_continuous:
+        if is_paused:
             self._say('backing up the present data, so that the restore can be undone')
             is_saved = self._site_backup.save(location)
         self._target.saved_in = location if is_saved else None
@@ -244,7 +241,7 @@ class InPlaceRestore:
             consent(accepted)
             self._cluster.check_unchanged()
             self.begun = accepted
-            # The job may not live to see the end.
+            # The command may not live to see the end.
             self._say_how_to_undo(accepted.undoing)
 
         try:

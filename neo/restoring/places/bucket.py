@@ -8,8 +8,8 @@ from ...backup.store.file_format import Extent, Name
 from ...client.exception import BucketRefused
 from ...commands.base.connection import Connection
 from ..generations import NAME, Generations
-from ..recovery import Recovery
-from .interface import OwnBackup, SitePlace
+from ..recovery import describe_running, has_data_of_site
+from .interface import SitePlace
 
 
 class SiteBucket(SitePlace):
@@ -76,11 +76,14 @@ class SiteBucket(SitePlace):
             return None
         return own.url
 
-    def own_backup(self, admin: Connection) -> OwnBackup:
-        recovery = Recovery(admin, self._generations())
-        if recovery.own.last:
-            return OwnBackup(recovery.own.url, is_begun=True)
-        return OwnBackup(recovery.own.url, is_begun=False, awaited=recovery.awaited())
+    def own_backup(self, admin: Connection) -> Location | None:
+        cluster_id = describe_running(admin).cluster_id
+        assert cluster_id is not None
+        generations = self._generations()
+        own = generations.of(cluster_id)
+        if own.last or has_data_of_site(admin, generations.written):
+            return own.url
+        return None
 
     def may_continue(self, cluster_id: bytes) -> bool:
         generations = self._generations()

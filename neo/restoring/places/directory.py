@@ -17,7 +17,7 @@ from ...cluster.ids import time_of
 from ...commands.base.connection import Connection
 from ...disk import exists, is_directory, makedirs_as_owner
 from ..recovery import describe_running
-from .interface import REPLACED, WRITER, OwnBackup, SitePlace
+from .interface import REPLACED, WRITER, SitePlace
 from .mixture import Mixture, find, move_new_files
 
 # These end with the beginning of a cluster id.
@@ -109,12 +109,10 @@ class SiteDirectory(SitePlace):
     def backup_of(self, cluster_id: bytes) -> Location | None:
         return self.location            # it refuses another cluster by itself
 
-    def own_backup(self, admin: Connection) -> OwnBackup:
-        owner = self._owner()
-        if owner in (None, describe_running(admin).cluster_id):
-            return OwnBackup(self.location, is_begun=owner is not None)
-        return OwnBackup(self.location, is_begun=False,
-                         awaited='%s has the backup of another cluster' % self.location)
+    def own_backup(self, admin: Connection) -> Location | None:
+        if self._owner() in (None, describe_running(admin).cluster_id):
+            return self.location
+        return None
 
     def may_continue(self, cluster_id: bytes) -> bool:
         return not self.is_foreign(cluster_id)
@@ -144,7 +142,7 @@ class SiteDirectory(SitePlace):
         itself may be a mount point, and its parent belongs to root."""
         is_foreign = self.is_foreign(cluster_id)
         if is_foreign and (owner := self._owner()):
-            (self._path / (MOVING % owner[:4].hex())).mkdir(exist_ok=True)
+            makedirs_as_owner(self._path / (MOVING % owner[:4].hex()))
         for moving in self._path.glob(MOVING % ID):
             if is_foreign:
                 self._move_into(moving)

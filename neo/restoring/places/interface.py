@@ -1,7 +1,6 @@
 """What the backups of a site's successive clusters need from their place."""
 from abc import ABC, abstractmethod
 from collections.abc import Callable
-from typing import NamedTuple
 
 from ...backup.access import Access
 from ...backup.location import Location
@@ -11,14 +10,6 @@ from .mixture import Mixture
 # These are inside the site's place.
 REPLACED = 'replaced-%s'        # what a new cluster had before it was restored, by its id
 WRITER = 'writer'               # a directory: which neoserver writes the backup
-
-
-class OwnBackup(NamedTuple):
-    """Where the regular backups of a cluster go."""
-    location: Location
-    is_begun: bool
-    # Why the cluster must not write there before a restore: it has not the site's data.
-    awaited: str | None = None
 
 
 class SitePlace(ABC):
@@ -70,9 +61,9 @@ class SitePlace(ABC):
         """Return the same, unless that would begin a backup beside those of other clusters."""
 
     @abstractmethod
-    def own_backup(self, admin: Connection) -> OwnBackup:
-        """Return that location for a running cluster, and what its data says about using it.
-        Raises NO_CLUSTER too."""
+    def own_backup(self, admin: Connection) -> Location | None:
+        """Return that location for a running cluster, or None if it must not write there before a
+        restore, because it lacks the site's data.  Raises NO_CLUSTER too."""
 
     @abstractmethod
     def may_continue(self, cluster_id: bytes) -> bool:

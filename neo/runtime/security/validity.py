@@ -73,11 +73,6 @@ def trust(authorities: list[Validity], chain: list[Validity], is_valid: bool) ->
                  tuple(names[:MAX_NODES]), tuple(revoked[-MAX_NODES:]))
 
 
-def revocations(ca: str) -> dict[bytes, bool]:
-    """Return {certificate id: whether its key was stolen} of all lists in this file."""
-    return {id: is_stolen for item in read(ca) for id, is_stolen in item.revoked.items()}
-
-
 def certificate_id(der: bytes) -> bytes | None:
     with suppress(ValueError, IndexError):
         return next(_of_certificate(_signed_fields(der))).id

@@ -2,8 +2,7 @@
 import os
 import shlex
 import time
-from collections.abc import Iterator
-from contextlib import closing, contextmanager, suppress
+from contextlib import closing, suppress
 from dataclasses import replace
 from pathlib import Path
 
@@ -95,8 +94,8 @@ class ServerRestore(RestoreDialog):
 
     def __init__(self, request: RestoreRequest, directory: str, server: control.Control,
                  backup: BackupPlace, confirm: Confirm) -> None:
-        super().__init__(replace(request, in_place=True), os.path.join(directory, control.CONF),
-                         backup.place, backup.backups.access, confirm)
+        super().__init__(request, os.path.join(directory, control.CONF), backup.place,
+                         backup.backups.access, confirm)
         self._directory = directory
         self._volume = Volume(directory)
         self._server = server
@@ -224,7 +223,7 @@ class ServerRestore(RestoreDialog):
 
     def _preview(self, findings: Findings) -> None:
         if not self._replaces_files(findings):
-            self._in_place()
+            self._new_attempt().preview()
             return
         location = self._location_to_read()
         for line in listing(self._backups, location, time.time(), True):
@@ -364,13 +363,13 @@ class ServerRestore(RestoreDialog):
         return UsageError(text)
 
     def _site(self) -> Site:
-        return replace(super()._site(), pause_backup=self._paused, claim_backup=self._claim,
+        return replace(super()._site(), pause_backup=self._pause.begin, claim_backup=self._claim,
                        check_files=self._check_files, has_lost_backup=self._has_lost_backup)
 
-    @contextmanager
-    def _paused(self) -> Iterator[None]:
-        self._pause.begin()
-        yield
+    def _is_corrupt(self) -> bool:
+        with suppress(*NO_CLUSTER):
+            return is_corrupt(self._admin.describe())
+        return False
 
     def _check_files(self) -> None:
         is_damaged = self._volume.is_damaged or self._is_corrupt()

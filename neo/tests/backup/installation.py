@@ -1,39 +1,71 @@
-"""The successive clusters of an installation, and `neoctl restore --in-place` without the way to
-the backup's machine."""
-import io
-import json
+"""The successive clusters of a site, and the steps of a restore in place on them.  The daemons run
+without a neoserver, so that a test decides when they are backed up.  ../server/ has the rest."""
 from collections.abc import Callable
-from contextlib import ExitStack
+from contextlib import ExitStack, closing
 from pathlib import Path
 from typing import Any
-from unittest.mock import patch
 
+from ...backup.access import Access
+from ...cli.confirmation import Declined
 from ...cli.identity import applications_of
-from ...cli.job_pipe import CONSENT, QUESTION
+from ...history.errors import reason
 from ...protocol.packets import DescribeCluster
-from ...scripts.neomigrate import INTERRUPTED
-from ...scripts.setup import backup_job
+from ...restoring.dialog import RestoreDialog
+from ...restoring.in_place.fetched_backup import separate_clusters
+from ...restoring.places import place_at
+from ...server.backups.backup_place import FAILURES
 from ..advice import advised
 from ..ctl.prepared import command_of
 from ..daemons import Cluster, wait_for
+from ..locations import located
 from .sites import Contents, Site, contents, run, succeeds
 
+ASKED = 'asked: '
+DECLINED = 3                    # instead of an exit status
 
-class Operator(io.StringIO):
-    """The job's input.  `meanwhile()` is called while the question is open."""
 
-    def __init__(self, agrees: bool, meanwhile: Callable[[], object] | None) -> None:
-        super().__init__(CONSENT if agrees else '')
-        self._meanwhile = meanwhile
+class Dialog(RestoreDialog):
 
-    def readline(self, size: int = -1) -> str:      # type: ignore[override]
-        if self._meanwhile:
-            self._meanwhile()
-        return super().readline(size)
+    def run(self) -> None:
+        is_preview = self._request.is_preview
+        place = place_at(self._location, self._backups.access)
+        if not separate_clusters(place, self.show, is_preview):
+            return
+        if is_preview:
+            self._new_attempt().preview()
+        else:
+            self._run(self._new_attempt())
+
+
+def restore(conf: Path, location: str, *options: str, key_file: str | None = None,
+            agrees: bool = True, meanwhile: Callable[[], object] | None = None) -> tuple[int, str]:
+    """Return the status and all that it says, with its question.  The options are those of `neoctl
+    restore`.  `meanwhile()` is called while the question is open."""
+    def confirm(loss: str, about: str) -> None:
+        print(ASKED + loss.replace('\n', '\t'))
+        if meanwhile:
+            meanwhile()
+        if not agrees:
+            raise Declined
+
+    def main(words: list[str]) -> int:
+        request = command_of('restore', *words).request()
+        try:
+            with closing(Dialog(request, str(conf), located(location), Access(key_file),
+                                confirm)) as dialog:
+                dialog.run()
+        except Declined:
+            return DECLINED
+        except FAILURES as error:
+            print(reason(error))
+            return 1
+        return 0
+
+    return run(*options, main=main)
 
 
 class Installation:
-    """`location` is where the nightly backup goes."""
+    """`location` is a prefix in a bucket, for backups that do not go into `folder`."""
 
     def __init__(self, directory: Path, stack: ExitStack, location: str | None = None) -> None:
         self.directory = directory
@@ -41,11 +73,14 @@ class Installation:
         self.location = location or str(self.folder)
         self.conf = directory / 'neo.conf'
         self._stack = stack
-        (directory / 'backup.key').write_text('0123456789abcdef' * 4)
+        self._key_file = None
+        if location:
+            self._key_file = str(directory / 'backup.key')
+            Path(self._key_file).write_text('0123456789abcdef' * 4)
         self.replace()
 
     def replace(self, **options: Any) -> None:
-        """Lose the cluster, and deploy an empty one."""
+        """Lose the cluster, and start an empty one."""
         self._stack.close()
         self.cluster = self._stack.enter_context(Cluster(admin=True, **options))
         self.cluster.wait_running()
@@ -67,22 +102,23 @@ class Installation:
                  'no application is left')
 
     def back_up(self) -> str:
-        if self.location == str(self.folder):
+        if self._key_file is None:
             return succeeds(self.folder, '-f', self.conf)
-        return self.job()
-
-    def job(self, *arguments: str, status: int | None = 0) -> str:
-        returned, said = run(self.location, '-f', self.conf, *arguments, main=backup_job.main)
-        assert status in (None, returned), said
-        return said
+        place = place_at(located(self.location), Access(self._key_file))
+        generation = place.location_for(self.cluster.describe().cluster_id)
+        return succeeds(generation, '-f', self.conf, '--encryption-key', self._key_file)
 
     def restore_in_place(self, *options: str, status: int | None = 0, agrees: bool = True,
-                         meanwhile: Callable[[], object] | None = None) -> str:
-        self.stop_applications()
+                         meanwhile: Callable[[], object] | None = None,
+                         stops_applications: bool = True) -> str:
+        if stops_applications:
+            self.stop_applications()
         if status == 0 and not agrees:
-            status = INTERRUPTED
-        with patch('sys.stdin', Operator(agrees, meanwhile)):
-            return self.job('--in-place', *options, status=status)
+            status = DECLINED
+        returned, said = restore(self.conf, self.location, *options, key_file=self._key_file,
+                                 agrees=agrees, meanwhile=meanwhile)
+        assert status in (None, returned), said
+        return said
 
 
 def damage(path: Path) -> bytes:
@@ -101,17 +137,17 @@ def file_of(site: Installation, text: bytes) -> Path:
 
 
 def question_in(said: str) -> str:
-    loss, _ = json.loads(said.partition(QUESTION)[2].partition('\n')[0])
-    return str(loss)
+    return said.partition(ASKED)[2].partition('\n')[0]
 
 
 def undoing(said: str) -> list[str]:
     """Return the options of the command that undoes a restore."""
     if 'To undo' not in said:
         return []
-    return job_options(advised(said, '`neoctl restore --in-place %s`'))
+    return options_in(advised(said, '`neoctl restore --in-place %s`'))
 
 
-def job_options(words: list[str]) -> list[str]:
-    """Return what this command line of neoctl passes to the job."""
-    return list(command_of(*words).job_arguments())
+def options_in(words: list[str]) -> list[str]:
+    """Return the options of a command that a message has advised."""
+    assert words[0] == 'restore'
+    return words[1:]

@@ -1,4 +1,4 @@
-"""`neoctl restore --in-place`, from the backup job on."""
+"""The steps of a restore in place, on real clusters."""
 import os
 import shutil
 import sqlite3
@@ -11,7 +11,6 @@ import pytest
 
 from ...backup.store.directory import Directory
 from ...backup.store.file_format import LOST_RECORD, Loss
-from ...cli.job_pipe import QUESTION
 from ...client.exception import ClusterUnavailable
 from ...cluster.ids import moment, tid_text
 from ...cluster.monitoring import health
@@ -23,7 +22,7 @@ from ..advice import advised
 from ..daemons import wait_for
 from ..full_disk import SmallDisk
 from .handmade import add, corrupt, summary
-from .installation import Installation, damage, file_of, job_options, question_in, undoing
+from .installation import Installation, damage, file_of, options_in, question_in, restore, undoing
 from .sites import Contents, Site, contents, fails, succeeds
 from .test_losses import standby_of
 from .watched import Watched
@@ -62,7 +61,7 @@ def test_going_back_to_last_night_and_forth_again(site: Installation) -> None:
     # The backup of the declined run must not have become "last night".
     refusal = fails('--restore', site.folder, '-f', site.conf)
     words = advised(refusal, 'a neoserver, run `neoctl restore --in-place`')
-    said = site.restore_in_place(*job_options(words))
+    said = site.restore_in_place(*options_in(words))
     assert '1 transaction would be removed' in question_in(said) and 'can be undone' in said
     assert 'The backup now ends later, at ' + tid_text(today[0][0]) in question_in(said)
     assert site.contents() == last_night
@@ -169,7 +168,7 @@ def test_a_packed_point_is_restored_and_nobody_sees_a_part_of_it(site: Installat
                    'same goes for `neoctl restore --in-place`') == repeat
 
     blob.write_bytes(intact)
-    said = site.restore_in_place(*job_options(repeat))
+    said = site.restore_in_place(*options_in(repeat))
     assert 'would continue' in question_in(said) and 'is restored and compared' in said
     assert site.contents() == last_night
     assert not site.cluster.ctl(*advised(said, 'the site. Then run `neoctl resume`'), '-y')[1]
@@ -238,7 +237,7 @@ def test_a_restore_resumes_after_its_own_backup_has_forked(site: Installation) -
 @pytest.mark.release
 @pytest.mark.parametrize('backs_up', [False, True])
 def test_a_finished_restore_keeps_its_undo(site: Installation, backs_up: bool) -> None:
-    """The job finishes even if the operator's connection is lost, and its last lines with it."""
+    """The operator's connection may be lost, and the last lines with it."""
     last_night, _ = have_a_bad_day(site, packs=True)
     undo = undoing(site.restore_in_place(at(last_night)))
     if backs_up:
@@ -269,7 +268,7 @@ def test_a_commit_during_the_question_is_kept(site: Installation) -> None:
         site.cluster.close_clients()
     assert 'has changed meanwhile' in site.restore_in_place(status=1, meanwhile=commit)
     assert site.contents()[0][1] == b'late'
-    assert 'applications are connected' in site.job('--in-place', status=1)
+    assert 'applications are connected' in site.restore_in_place(status=1, stops_applications=False)
 
 
 def test_the_loss_is_named_if_the_present_data_cannot_be_saved(
@@ -397,7 +396,7 @@ def test_history_that_does_not_fit_is_refused(tmp_path: Path) -> None:
         assert site.contents() == present
 
         disk.resize(FREE_SPACE_RESERVE + 70 * MiB)
-        wait_for(lambda: QUESTION in attempt(site), 'the storage has measured its disk')
+        wait_for(lambda: question_in(attempt(site)), 'the storage has measured its disk')
         assert 'is restored and compared' in site.restore_in_place()
 
 
@@ -439,7 +438,8 @@ def test_a_second_site_follows(site: Installation, packs: bool) -> None:
         conf = site.directory / 'standby.conf'
         conf.write_text('[DEFAULT]\ncluster = standby\nmasters = %s\n[admin]\nbind = %s\n'
                         % (standby.masters, standby.admin_port))
-        assert 'is a standby' in site.job('--in-place', '-f', str(conf), status=1)
+        status, refusal = restore(conf, site.location)
+        assert status == 1 and 'is a standby' in refusal
         said = site.restore_in_place(at(last_night))
         assert question_in(said).startswith('the second site follows')
         wait_for(has_followed, 'the standby has followed')

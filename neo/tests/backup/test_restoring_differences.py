@@ -1,12 +1,9 @@
 """A restore in place that copies only what differs, and verifies while the site runs."""
 import os
 import signal
-import subprocess
-import sys
 from collections.abc import Iterator
-from contextlib import ExitStack, closing, contextmanager
+from contextlib import ExitStack, closing
 from pathlib import Path
-from unittest.mock import patch
 
 import pytest
 from ZODB.utils import p64
@@ -16,22 +13,18 @@ from ...backup.store.errors import BackupError
 from ...client.exception import ClusterUnavailable
 from ...copying.filestorage.target import RestoredFile
 from ...copying.plan import Plan as Options
-from ...history.errors import Interrupted
 from ...local.process import Process
 from ...protocol.limits import FREE_SPACE_RESERVE, MiB
 from ...restoring.backups import Backups
 from ...restoring.copier import Copier
-from ...restoring.in_place.steps import WAITING
 from ...restoring.request import RestoreRequest
 from ...restoring.resolve import Request
-from ...scripts.neomigrate import INTERRUPTED
-from ...scripts.setup import backup_job
 from .. import former
 from ..advice import advised
 from ..daemons import wait_for
 from ..full_disk import SmallDisk
 from ..locations import located
-from .installation import Installation, Operator, damage, file_of, job_options, question_in, undoing
+from .installation import Installation, damage, file_of, options_in, question_in, undoing
 from .sites import Contents, address, succeeds
 from .watched import Watched, console_for
 
@@ -171,11 +164,11 @@ def test_a_saved_cache_notices_what_was_appended(site: Installation) -> None:
 # -- while the site runs --------------------------------------------------------------------------
 def test_the_undoing_is_verified_before_the_site_stops(site: Installation) -> None:
     """Damage shows what is read only afterwards."""
-    site.commit(b'monday')
+    monday = site.commit(b'monday')
+    site.commit(b'mistake')
     site.back_up()
-    watched = Watched(site, when_waiting=lambda: damage(file_of(site, b'meanwhile')))
-    watched.before_backup = lambda: site.commit(b'meanwhile')
-    watched.restore(Request())
+    watched = Watched(site, when_waiting=lambda: damage(file_of(site, b'mistake')))
+    watched.restore(Request((monday, monday)))
     assert watched.undoing()
 
 
@@ -191,29 +184,10 @@ def test_a_lost_blob_of_the_undoing_is_remembered_during_the_wait(site: Installa
     assert watched.has_waited and plan.undoing is None
 
 
-def test_the_default_survives_a_job_that_dies_during_its_backup(site: Installation) -> None:
+def test_the_default_survives_what_is_backed_up_during_the_wait(site: Installation) -> None:
+    """The backup has reported to the cluster, and the command dies before it notes that."""
     def back_up_and_die() -> None:
         site.commit(b'meanwhile')
-        site.commit(b'not saved')
-        stops = iter([False])
-        with pytest.raises(Interrupted):
-            site.application().back_up_with(stop=lambda: next(stops, True))
-        raise SystemExit
-
-    site.commit(b'monday')
-    last_night = site.contents()
-    site.back_up()
-    watched = Watched(site, when_waiting=lambda: None)
-    watched.before_backup = back_up_and_die
-    with pytest.raises(SystemExit):
-        watched.restore(Request())
-    site.restore_in_place()
-    assert site.contents() == last_night
-
-
-def test_the_default_survives_a_job_that_dies_after_its_backup(site: Installation) -> None:
-    """The backup has reported to the cluster, but the job has not noted that it was its own."""
-    def back_up_and_die() -> None:
         site.back_up()
         raise SystemExit
 
@@ -221,10 +195,8 @@ def test_the_default_survives_a_job_that_dies_after_its_backup(site: Installatio
     last_night = site.contents()
     site.back_up()
     site.commit(b'mistake')
-    watched = Watched(site, when_waiting=lambda: None)
-    watched.before_backup = back_up_and_die
     with pytest.raises(SystemExit):
-        watched.restore(Request())
+        Watched(site, when_waiting=back_up_and_die).restore(Request())
     said = site.restore_in_place()
     assert site.contents() == last_night, said
 
@@ -234,23 +206,19 @@ def test_the_wait_has_a_limit_and_keeps_the_default(site: Installation) -> None:
     last_night = site.contents()
     site.back_up()
     site.commit(b'mistake')
-    assert 'backing up' not in site.job('--in-place', status=1)
-    said = site.job('--in-place', '--wait=0.01', status=1)
+    assert 'backing up' not in site.restore_in_place(status=1, stops_applications=False)
+    said = site.restore_in_place('--wait=0.01', status=1, stops_applications=False)
     assert 'stop the applications now' in said and 'applications are connected' in said
-    with patch('sys.stdin', Operator(agrees=False, meanwhile=None)):    # neoctl has exited
-        site.job('--in-place', '--wait=inf', status=INTERRUPTED)
     site.commit(b'the site goes on')
     site.restore_in_place()
     assert site.contents() == last_night
 
 
 def test_a_continuous_backup_runs_until_the_last_one(site: Installation) -> None:
-    @contextmanager
-    def pause() -> Iterator[None]:
+    def pause() -> None:
         assert present
         follower.signal(signal.SIGTERM)     # `stop` would wait for the greeting of a daemon
         follower.wait()
-        yield
 
     def go_on() -> None:
         site.commit(b'during-the-wait')
@@ -269,25 +237,6 @@ def test_a_continuous_backup_runs_until_the_last_one(site: Installation) -> None
     assert site.contents() == wanted
     site.restore_in_place(*watched.undoing())
     assert site.contents() == present
-
-
-def test_a_waiting_job_exits_when_neoctl_is_gone(site: Installation) -> None:
-    site.commit(b'monday')
-    site.back_up()
-    site.commit(b'mistake')
-    job = subprocess.Popen(
-        [sys.executable, '-u', '-m', backup_job.__name__, site.location, '-f', site.conf,
-         '--in-place', '--wait=inf'],
-        stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
-    assert job.stdin and job.stdout
-    try:
-        assert any(line.startswith(WAITING.partition('(')[0]) for line in job.stdout)
-        job.stdin.close()
-        job.stdout.close()
-        job.wait(5)
-    finally:
-        job.kill()
-        job.wait()
 
 
 # -- room -----------------------------------------------------------------------------------------
@@ -330,7 +279,7 @@ def test_one_state_is_offered_if_the_next_backup_would_not_fit(tmp_path: Path) -
         assert 'the next backup' in refusal and site.contents() == present
 
         words = advised(refusal, '`neoctl restore --in-place %s`')
-        said = site.restore_in_place(*job_options(words))
+        said = site.restore_in_place(*options_in(words))
         assert 'without its history' in question_in(said) and site.contents() == wanted
         site.back_up()
         assert '--no-history' in undoing(said)

@@ -16,11 +16,11 @@ from neo.cluster.table.blob_settings import pin_of
 from neo.jobs.bucket_deletion import pins
 from neo.protocol.limits import BLOB_CHUNK
 from neo.protocol.packets import DescribeSite, Truncate
-from neo.scripts.setup import backup_job
 
 from ..advice import advised
 from ..buckets import use_bucket
 from ..daemons import Cluster, wait_for
+from . import installation
 from .media import on_both_media
 from .sites import Site, address, contents, fails, references, run, succeeds
 from .test_restores import restore, stored
@@ -80,7 +80,7 @@ def test_a_seeded_standby_follows_from_the_end_of_the_backup(site: Site, lyon: C
     conf.write_text('[DEFAULT]\ncluster = lyon\nmasters = %s\n[admin]\nbind = %s\n'
                     % (lyon.masters, lyon.admin_port))
     lyon.close_clients()
-    _, refusal = run(own_backup[0], '-f', conf, '--in-place', '--dry-run', main=backup_job.main)
+    _, refusal = installation.restore(conf, str(own_backup[0]), '--dry-run')
     assert 'a standby in a drill' in refusal
     assert lyon.ctl(*advised(said, 'run `neoctl drill` and `neoctl truncate 0x0`'))[1] == 0
     words = advised(seed(site, lyon), 'standby of cluster %s. `neoctl print summary`')

@@ -1,7 +1,7 @@
 """A restore in place while the site runs."""
 import io
 from collections.abc import Callable
-from contextlib import ExitStack, closing
+from contextlib import closing
 
 from ...backup.access import Access
 from ...backup.source.connector import Connector
@@ -27,13 +27,12 @@ class Watched:
 
     def __init__(self, site: Installation, when_waiting: Callable[[], object]) -> None:
         self.has_waited = False
-        self.before_backup: Callable[[], object] = lambda: None
         self.options = Options()
         self.plans: list[Plan] = []
         self._site = site
         self._when_waiting = when_waiting
 
-    def restore(self, request: Request, pause: Callable[[], ExitStack] | None = None) -> None:
+    def restore(self, request: Request, pause: Callable[[], None] = lambda: None) -> None:
         site = self._site
         console = console_for(self.show)
         installed = InstalledSite(located(site.location), connection_by_file(str(site.conf)),
@@ -43,8 +42,6 @@ class Watched:
             InPlaceRestore(installed, copier).run(self.plans.append)
 
     def show(self, line: str) -> None:
-        if line.startswith('backing up') and not self.has_waited:
-            self.before_backup()
         if line.startswith(WAITING.partition('(')[0]):
             self.has_waited = True
             self._when_waiting()

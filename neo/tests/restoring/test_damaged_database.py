@@ -1,4 +1,4 @@
-"""A restore in an installation whose storage is started again each time that it exits."""
+"""A restore in a cluster whose storage is started again each time that it exits."""
 import os
 import threading
 from collections.abc import Iterator
@@ -7,8 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from ..advice import advised
-from ..backup.installation import Installation, job_options
+from ..backup.installation import Installation
 from ..daemons import Cluster
 from ..server.pages import overwrite
 
@@ -44,8 +43,7 @@ def site(tmp_path: Path) -> Iterator[Installation]:
 
 @pytest.mark.parametrize('kind, why', [('trans_ttid leaf', 'has exited, and reports damage'),
                                        ('obj leaf', 'storage S1 keeps exiting')])
-def test_a_restore_that_stops_the_storage_ends_with_a_way_out(site: Installation, kind: str,
-                                                              why: str) -> None:
+def test_a_restore_that_stops_the_storage_gives_up(site: Installation, kind: str, why: str) -> None:
     """The first page stops it in the copy, and the second in the truncation."""
     site.application().commit({oid: os.urandom(2000) for oid in range(2, 60)})
     site.commit(b'monday')
@@ -58,12 +56,7 @@ def test_a_restore_that_stops_the_storage_ends_with_a_way_out(site: Installation
     with supervised(cluster):
         cluster.wait_log(cluster.admin, 'RUNNING', 2)
         said = site.restore_in_place('--no-history', status=1)
-    assert why in said and '"The database is damaged"' in said
-
-    site.replace()
-    advice = said.partition('and there restore with')[2]
-    site.restore_in_place(*job_options(advised(advice, '`neoctl restore --in-place %s`')))
-    assert site.contents()[0][1] == b'monday'
+    assert why in said
 
 
 def test_a_restore_outlasts_one_restart_of_its_storage(site: Installation) -> None:

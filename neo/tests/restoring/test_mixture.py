@@ -24,12 +24,14 @@ from ...restoring.places import mixture
 from ...restoring.places.directory import SiteDirectory
 from ..advice import advised
 from ..backup.handmade import add, fetch, summary
-from ..backup.installation import Installation, job_options, question_in
+from ..backup.installation import Installation, options_in, question_in
 from ..backup.sites import fails, succeeds
 from ..full_disk import SmallDisk
 from ..locations import located
+from ..needs import need_root
 from ..server.servers import files_of
 
+NOBODY = 65534
 LOST = {'cluster_id': b'lost', 'history': b'of lost'}
 NEW = {'cluster_id': b'new!', 'history': b'of new'}
 REPLACED = 'replaced-' + b'new!'.hex()
@@ -68,6 +70,15 @@ def mix(tmp_path: Path) -> tuple[Path, set[str], set[str]]:
 
 
 # -- other files ----------------------------------------------------------------------------------
+def test_the_owner_can_read_what_root_has_set_aside(tmp_path: Path) -> None:
+    """In an installation, root runs the restore, and the server has a user of its own."""
+    need_root()
+    back_up(tmp_path, 1, 10, **LOST)
+    os.chown(tmp_path, NOBODY, NOBODY)
+    earlier = place_at(tmp_path).set_aside(b'new!')
+    assert os.stat(str(earlier)).st_uid == NOBODY
+
+
 def test_only_the_files_of_the_backup_are_set_aside(tmp_path: Path) -> None:
     back_up(tmp_path, 1, 10, 10, **LOST)
     own = own_files(tmp_path)
@@ -263,7 +274,7 @@ def test_a_backup_that_was_fetched_after_the_deploy_is_restored(tmp_path: Path,
         assert 'would first move' in site.restore_in_place('--dry-run')
         assert files_of(site.folder) == mixed
         source = ['--from', str(vault)] if from_vault else []
-        said = site.restore_in_place(*job_options(advice), *source)
+        said = site.restore_in_place(*options_in(advice), *source)
         assert question_in(said) and site.contents() == production
 
         replaced, = site.folder.glob('replaced-*')
@@ -292,7 +303,7 @@ def test_a_fetched_backup_may_have_begun_after_that_of_the_cluster(tmp_path: Pat
 
         advice = advised(site.restore_in_place(),
                          'have fetched, run `neoctl restore --in-place --from %s`')
-        site.restore_in_place(*job_options(advice))
+        site.restore_in_place(*options_in(advice))
         assert site.contents() == production
 
 

@@ -1,7 +1,6 @@
-"""Where a cluster's backup goes.  Three writers ask, and they differ on purpose once the cluster of
+"""Where a cluster's backup goes.  Two writers ask, and they differ on purpose once the cluster of
 a site has been replaced."""
 import re
-from argparse import Namespace
 from collections.abc import Iterator
 from contextlib import ExitStack, closing
 from pathlib import Path
@@ -13,7 +12,6 @@ from ...backup.access import Access
 from ...backup.source.connector import Connector
 from ...cluster.table.blob_settings import url_of
 from ...commands.base.connection import connection_by_file
-from ...configuration.conf_syntax import UsageError
 from ...history.facts import ClusterFacts
 from ...restoring.backups import Backups
 from ...restoring.copier import Copier
@@ -22,7 +20,6 @@ from ...restoring.in_place.site_backup import SiteBackup
 from ...restoring.places import place_at
 from ...restoring.places.directory import SiteDirectory
 from ...restoring.request import RestoreRequest
-from ...scripts.setup.backup_job import Job
 from ..backup.handmade import add, summary
 from ..backup.installation import Installation
 from ..backup.sites import succeeds
@@ -38,7 +35,6 @@ REFUSED = 'nowhere'
 
 class Answers(NamedTuple):
     """A number is a generation."""
-    nightly: str | int | None   # an installation's job; into a directory, it runs plain neobackup
     saving: str | int           # a restore in place, which saves what it replaces
     server: str | int           # a neoserver that has the right to write
 
@@ -46,27 +42,27 @@ class Answers(NamedTuple):
 # The successive states of one site: the answers for a directory, and for a bucket.
 TABLE = {
     'the first cluster':
-        (Answers(None, TOP, TOP), Answers(1, 1, 1)),
+        (Answers(TOP, TOP), Answers(1, 1)),
     'it has a backup':
-        (Answers(None, TOP, TOP), Answers(1, 1, 1)),
+        (Answers(TOP, TOP), Answers(1, 1)),
     # A server gets here only once a person has accepted its data.
     'a new cluster is empty':
-        (Answers(None, REPLACED, REFUSED), Answers(REFUSED, REPLACED, 2)),
+        (Answers(REPLACED, REFUSED), Answers(REPLACED, 2)),
     'it has data of its own':
-        (Answers(None, REPLACED, REFUSED), Answers(REFUSED, REPLACED, 2)),
+        (Answers(REPLACED, REFUSED), Answers(REPLACED, 2)),
     'another one is partly restored':
-        (Answers(None, REPLACED, REFUSED), Answers(REFUSED, REPLACED, 2)),
+        (Answers(REPLACED, REFUSED), Answers(REPLACED, 2)),
     # A directory has room for one cluster, so the restore still has to set the old backup aside.
     'it is restored':
-        (Answers(None, REPLACED, REFUSED), Answers(2, 2, 2)),
+        (Answers(REPLACED, REFUSED), Answers(2, 2)),
     'it has a backup of its own':
-        (Answers(None, TOP, TOP), Answers(2, 2, 2)),
+        (Answers(TOP, TOP), Answers(2, 2)),
     # Its backup must stay up to date, or the restore could not be undone.
     'it is being restored in place':
-        (Answers(None, TOP, TOP), Answers(2, 2, 2)),
-    # For a server, that is an interrupted takeover.  An installation may have two sites.
+        (Answers(TOP, TOP), Answers(2, 2)),
+    # For a server, that is an interrupted takeover.
     'a later cluster has a backup':
-        (Answers(None, REPLACED, REFUSED), Answers(2, 2, REFUSED))}
+        (Answers(REPLACED, REFUSED), Answers(2, REFUSED))}
 
 
 class Life:
@@ -129,20 +125,10 @@ class Life:
     def _connector(self) -> Connector:
         return Connector('test', self._site.cluster.masters, {})
 
-    # -- the three writers ------------------------------------------------------------------------
+    # -- the two writers --------------------------------------------------------------------------
     def answers(self) -> Answers:
         cluster_id = self._site.cluster.describe().cluster_id
-        nightly = self._short(self._nightly()) if self._is_bucket else None
-        return Answers(nightly, self._short(self._saving(cluster_id)),
-                       self._short(self._server(cluster_id)))
-
-    def _nightly(self) -> object:
-        try:
-            options = Namespace(url=located(self._site.location), file=str(self._site.conf))
-            return Job(options)._own_url()
-        except UsageError as error:
-            assert 'neoctl restore' in str(error)
-            return REFUSED
+        return Answers(self._short(self._saving(cluster_id)), self._short(self._server(cluster_id)))
 
     def _saving(self, cluster_id: bytes) -> object:
         console = console_for(print)

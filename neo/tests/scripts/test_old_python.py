@@ -10,6 +10,8 @@ import pytest
 
 from ...configuration.conf_syntax import UsageError
 from ...setup.install.application import check_python
+from ..ctl.prepared import command_of
+from .test_zeo_sites import buildout
 
 ROOT = Path(__file__).parents[3]
 NEEDS_PYTHON = 'NEO needs Python 3.13 or later'
@@ -57,3 +59,19 @@ def test_an_old_environment_stays_until_there_is_a_newer_python(old_python: str,
 
     subprocess.run([make_venv, tmp_path], env=os.environ | {'PYTHON': sys.executable}, check=True)
     check_python(python)
+
+
+def test_a_site_on_an_old_python_stays_with_zeo(tmp_path: Path) -> None:
+    """Without the check of Python, the bucket would stop the command."""
+    python = tmp_path / 'python'
+    python.write_text('#!%s -IS\nimport sys\nsys.version_info = 3, 12, 9\nexec(sys.argv[-1])\n'
+                      % sys.executable)
+    python.chmod(0o755)
+    site = tmp_path / 'site'
+    buildout(site, script='#!%s\n' % python)
+    bundles = tmp_path / 'neo-cluster'
+    command = command_of('replace-zeo', str(site), '--backup', 's3://backups/site',
+                         '--user', 'nobody', '--dir', str(bundles))
+    with pytest.raises(UsageError, match=NEEDS_PYTHON):
+        command.act()
+    assert not bundles.exists()

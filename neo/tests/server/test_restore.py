@@ -20,7 +20,7 @@ from ...protocol.limits import MiB
 from ...server.restores.restore import run as run_restore
 from ...server.volume import DATABASE, Volume
 from ..advice import advised
-from ..backup.installation import damage
+from ..backup.installation import ASKED, damage, question_in
 from ..backup.sites import run
 from ..ctl.prepared import command_of
 from ..daemons import wait_for
@@ -31,7 +31,6 @@ from .servers import Server, make_silent
 NewServer = Callable[..., Server]
 RECORDS = 'obj leaf'            # the comparison reads these pages
 TTIDS = 'trans_ttid leaf'       # only writes touch these
-ASKED = 'asked: '
 pytestmark = pytest.mark.release
 
 
@@ -57,10 +56,6 @@ def restore(server: Server, *options: str, status: int = 0, agrees: bool = True,
     returned, said = run(*options, main=main)
     assert returned == status, said
     return said
-
-
-def question_in(said: str) -> str:
-    return said.partition(ASKED)[2].partition('\n')[0]
 
 
 def last_tid(server: Server) -> str:

@@ -6,8 +6,9 @@ from contextlib import ExitStack
 from statistics import median
 
 from ..checkouts import compile_modules
-from ..peers import NEO, RelStoragePostgreSQL, of_checkout
+from ..peers import RelStoragePostgreSQL, of_checkout
 from ..rounds import figure
+from ..server import NEOServer
 from . import site
 from .sites import NEOSite, PostgreSQLSite
 
@@ -21,9 +22,9 @@ Figures = dict[str, float]          # seconds, by title
 
 
 def restores(options: Namespace) -> None:
-    kinds: list[type[NEO]] = [NEO]
+    kinds: list[type[NEOServer]] = [NEOServer]
     if options.against:
-        kinds.append(of_checkout(options.against, NEO))
+        kinds.append(of_checkout(options.against, NEOServer))
     for kind in kinds:
         compile_modules(kind.root)
     results = {}
@@ -35,7 +36,8 @@ def restores(options: Namespace) -> None:
         print(json.dumps(results, indent=2))
 
 
-def _medians(megabytes: int, kinds: list[type[NEO]], options: Namespace) -> dict[str, Figures]:
+def _medians(megabytes: int, kinds: list[type[NEOServer]],
+             options: Namespace) -> dict[str, Figures]:
     """Return the figures of each peer."""
     rounds: dict[str, list[Figures]] = defaultdict(list)
     logs = options.logs / ('%d MB' % megabytes) if options.logs else None
@@ -72,10 +74,10 @@ def _round(neo: NEOSite, workloads: list[str]) -> Figures:
 
 def _show(megabytes: int, found: dict[str, Figures]) -> None:
     print('%d MB.  Medians.  x N: NEO is N times as fast as the other one.' % megabytes)
-    for title, ours in found[NEO.name].items():
+    for title, ours in found[NEOServer.name].items():
         line = '%-40s NEO %6s s' % (title, figure(ours))
         others = {peer: figures[title] for peer, figures in found.items()
-                  if peer != NEO.name and title in figures}
+                  if peer != NEOServer.name and title in figures}
         for name, theirs in (found.get(RelStoragePostgreSQL.name, {}) | others).items():
             line += '  %s %6s  x %.2f' % (name, figure(theirs), theirs / ours)
         print(line, flush=True)

@@ -1,30 +1,17 @@
-"""The backup job of a cluster, with an operator who answers at once."""
-import os
+"""`neoctl restore` on a neoserver, with the time of each line."""
 import shlex
 import subprocess
-import sys
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
-from pathlib import Path
 
-from ..peers import NEO, BenchError, end_with_parent
+from ..peers import BenchError, end_with_parent
 from ..server import NEOServer
 
-from neo.cli.job_pipe import CONSENT, QUESTION
 from neo.restoring.in_place.target import ACTIONS
 from neo.restoring.procedure import Method
 
 UNDO = 'To undo the restore, run `neoctl '
-
-
-def configure(peer: NEO) -> list[str]:
-    """Return the arguments that name the peer's backup and its configuration."""
-    assert peer.cluster is not None
-    path = Path(peer.dir, 'neo.conf')
-    path.write_text('[DEFAULT]\ncluster = bench\nmasters = %s\n[admin]\nbind = %s\n'
-                    % (peer.address, peer.cluster.admin_port))
-    return [os.path.join(peer.dir, 'backup'), '-f', str(path)]
 
 
 class Job:
@@ -44,11 +31,8 @@ class Job:
 
     def accept(self, method: Method) -> None:
         """Let the restore finish, and check that its question has named this method."""
-        assert self._process.stdin is not None
-        for line in self._read():
-            if line.startswith(QUESTION):       # with -y, neoctl answers by itself
-                self._process.stdin.write(CONSENT)
-                self._process.stdin.flush()
+        for _ in self._read():
+            pass
         if self._process.wait():
             raise BenchError('the restore has failed:\n' + self.transcript())
         action = ACTIONS[method]
@@ -80,13 +64,9 @@ class Job:
 
 
 @contextmanager
-def in_place(peer: NEO, *options: str) -> Iterator[Job]:
-    if isinstance(peer, NEOServer):
-        command = [*peer.neoctl, 'restore', '--in-place', '-y', *options]
-    else:
-        command = [sys.executable, '-u', '-m', 'neo.scripts.setup.backup_job', *configure(peer), '--in-place', *options]
-    # `-m` finds the package in the working directory.
-    with subprocess.Popen(command, cwd=peer.root, text=True, stdin=subprocess.PIPE,
+def in_place(peer: NEOServer, *options: str) -> Iterator[Job]:
+    command = [*peer.neoctl, 'restore', '--in-place', '-y', *options]
+    with subprocess.Popen(command, cwd=peer.root, text=True, stdin=subprocess.DEVNULL,
                           stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
                           preexec_fn=end_with_parent) as process:
         if peer.profiler:

@@ -6,15 +6,15 @@ from pathlib import Path
 from typing import NamedTuple
 
 from ..content.backups import import_once, run, size_of
-from ..peers import NEO, BenchError, Peer, RelStoragePostgreSQL
+from ..peers import BenchError, Peer, RelStoragePostgreSQL
 from ..server import NEOServer
-from .job import Job, configure, in_place
+from .job import Job, in_place
 from .site import Source
 
 from neo.restoring.in_place.steps import WAITING
 from neo.restoring.procedure import Method
 
-WAIT = '3600'               # seconds for which the job waits for the applications
+WAIT = '3600'               # seconds for which the restore waits for the applications
 FEW = 10                    # transactions
 
 
@@ -71,15 +71,15 @@ class Stop(NamedTuple):
 
 
 class NEOSite:
-    """`day` is the number of a day's transactions.  The jobs' transcripts go into `logs`."""
+    """`day` is the number of a day's transactions.  The restores' transcripts go into `logs`."""
 
-    def __init__(self, peer: NEO, source: Source, day: int, logs: Path | None) -> None:
+    def __init__(self, peer: NEOServer, source: Source, day: int, logs: Path | None) -> None:
         self._peer = peer
         self._source = source
         self._day = day
         self._logs = logs
         import_once(peer, source.path.parent)
-        _back_up(peer)
+        peer.wait_for_backup()
         # The site's own backup grows with each round.
         self._first_backup = Path(peer.dir, 'first')
         seconds = run(sys.executable, peer.root / 'neobackup', self._first_backup,
@@ -92,8 +92,7 @@ class NEOSite:
         morning = peer.ask('state_with_blobs')
         at = time.strftime('%Y-%m-%d %H:%M:%S UTC', time.gmtime())
         time.sleep(1)           # a time includes its whole second
-        # So that the morning's last transaction is in a large file, which a lookup reads.
-        _back_up(peer, '--full')
+        peer.wait_for_backup()
         peer.ask('day_with_blobs', self._day)
         back = self._stop(Method.ROLL_BACK, morning, '--at', at)
         undone = self._stop(Method.APPEND, back.replaced_state, *back.job.undoing())
@@ -111,7 +110,7 @@ class NEOSite:
             application.say()
             application.answer()
             job.accept(method)
-            ended = job.note('(the job has exited)')
+            ended = job.note('(the command has exited)')
         check_state(self._peer, expected)
         serving = job.note('(a new application has read the site)')
         self._log(job)
@@ -123,7 +122,6 @@ class NEOSite:
             return self._restore_into(empty)
 
     def lose_volume_and_restore(self) -> float:
-        assert isinstance(self._peer, NEOServer)
         state = self._peer.ask('state_with_blobs')
         self._peer.wait_for_backup()
         self._peer.replace_volume()
@@ -136,18 +134,18 @@ class NEOSite:
         with type(self._peer)(self._peer.profiler) as peer:
             self._restore_into(peer)
             at = peer.ask('last_tid')
-            _back_up(peer)
+            peer.wait_for_backup()
             peer.ask('day_with_blobs', FEW)
             peer.ask('pack_with_blobs')
-            _back_up(peer)
+            peer.wait_for_backup()
             with in_place(peer, '--at', at) as job:
                 job.accept(Method.ERASE)
-                seconds = job.note('(the job has exited)') - job.began
+                seconds = job.note('(the command has exited)') - job.began
             check_state(peer, self._source.state)
         self._log(job)
         return seconds
 
-    def _restore_into(self, empty: NEO) -> float:
+    def _restore_into(self, empty: NEOServer) -> float:
         seconds = run(sys.executable, empty.root / 'neobackup', self._first_backup, '--restore',
                       '-m', empty.address, '-c', 'bench')
         check_state(empty, self._source.state)
@@ -158,11 +156,3 @@ class NEOSite:
             self._logs.mkdir(parents=True, exist_ok=True)
             with open(self._logs / (self._peer.name + '.log'), 'a') as log:
                 print(job.transcript(), file=log)
-
-
-def _back_up(peer: NEO, *options: str) -> None:
-    """A neoserver backs up by itself, and takes no options for that."""
-    if isinstance(peer, NEOServer):
-        peer.wait_for_backup()
-    else:
-        run(sys.executable, peer.root / 'neobackup', *configure(peer), *options)
