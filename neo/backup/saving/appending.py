@@ -24,7 +24,8 @@ from ..store.branches import not_diverged
 from ..store.directory import Directory
 from ..store.entries import LOST, NO_DIGEST, REMOVED, STORED, STORED_BLOB, Entry, Oids
 from ..store.errors import ACCEPT_LOSS, FIND_COPY, BackupError
-from ..store.file_format import Name, Summary, Writer
+from ..store.file_format import Name, Summary
+from ..store.file_writer import Writer
 from ..store.overlap import refuse_blobs_of_cluster
 from ..store.room import check_reserve
 from ..store.tasks import in_thread

@@ -12,7 +12,9 @@ from ...protocol.checksum import checksum
 from ...protocol.types import StoredRecord
 from ..store.directory import Directory
 from ..store.errors import Damaged
-from ..store.file_format import IndexedBlob, Name, Writer, read_notes
+from ..store.file_format import IndexedBlob, Name
+from ..store.file_reader import read_notes
+from ..store.file_writer import Writer
 
 CACHED = 8                      # indexes of files
 KEY, ROW = 16, 48               # bytes of a key, and of a key with its digest

@@ -15,7 +15,7 @@ from ..medium.interface import NewFile
 from ..store.contents import Additions
 from ..store.entries import LOST, REFERENCED, STORED_BLOB, Entry
 from ..store.errors import BackupError
-from ..store.file_format import CHECKPOINT
+from ..store.file_writer import CHECKPOINT
 from .pauses import Cancelled
 
 AT_ONCE = 16                    # downloads

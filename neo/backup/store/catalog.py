@@ -18,7 +18,8 @@ from ..medium.interface import Medium
 from .checksums_and_encryption import seal_of
 from .contents import SALT
 from .errors import Damaged
-from .file_format import FORMAT, Excerpt, Name, Summary, read_excerpt, summary_of
+from .file_format import FORMAT, Name, Summary
+from .file_reader import Excerpt, read_excerpt, summary_of
 from .workers import REQUESTS
 
 FOLDER = 'catalog'

@@ -18,8 +18,9 @@ from .contents import Contents
 from .decisions import Decisions
 from .entries import METADATA, Entry
 from .errors import BackupError, Busy, Damaged
-from .file_format import (DISCARDED, Extent, IndexedBlob, Name, Summary, Writer, blobs_in,
-                          entries_in, read_entries, read_frames, read_index, read_summary)
+from .file_format import DISCARDED, Extent, IndexedBlob, Name, Summary
+from .file_reader import blobs_in, entries_in, read_entries, read_frames, read_index, read_summary
+from .file_writer import Writer
 from .idle_periods import IdlePeriods
 from .sides import Side, assign_sides, decision_for, head_of, sides_of
 from .timeline_record import TimelineRecord

@@ -6,7 +6,8 @@ from ...saved_files import is_utf_16
 from ..medium.interface import Medium
 from ..medium.local import as_medium
 from .errors import KEY_SETTING, BackupError, Damaged, WrongKey
-from .file_format import Name, matching_key
+from .file_format import Name
+from .file_reader import matching_key
 
 SHORTEST_KEY = 32               # bytes
 LONGEST_KEY = 4096

@@ -10,7 +10,8 @@ from math import inf
 from ...cluster.formatting import size_text
 from ...protocol.limits import KiB, MiB
 from .directory import Directory
-from .file_format import Summary, Writer
+from .file_format import Summary
+from .file_writer import Writer
 
 RESERVE = 80 * MiB              # a file of the usual size, and the transaction that has exceeded it
 RESERVE_SHARE = .1              # of a small disk

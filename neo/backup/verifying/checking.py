@@ -10,7 +10,8 @@ from ...cli.progress import Progress
 from ...protocol.limits import MiB
 from ..store.directory import Directory
 from ..store.errors import BackupError, Damaged
-from ..store.file_format import IndexedBlob, Name, read_frames
+from ..store.file_format import IndexedBlob, Name
+from ..store.file_reader import read_frames
 from ..store.workers import Workers
 from .inventory import file_of, list_contents
 from .losses import NAMED

@@ -11,7 +11,8 @@ from ...backup.store import decisions, timeline_record
 from ...backup.store.contents import PIECE
 from ...backup.store.directory import SETTINGS, Directory
 from ...backup.store.errors import Damaged
-from ...backup.store.file_format import Extent, Name, Summary, read_summary
+from ...backup.store.file_format import Extent, Name, Summary
+from ...backup.store.file_reader import read_summary
 from ...disk import makedirs_as_owner
 
 

@@ -10,7 +10,8 @@ from neo.backup.store.checksums_and_encryption import Checksums, seal_of
 from neo.backup.store.contents import Contents
 from neo.backup.store.directory import Directory
 from neo.backup.store.entries import CHUNK, LOST, METADATA, REFERENCED, STORED, STORED_BLOB, Entry
-from neo.backup.store.file_format import HEADER, MAGIC, START, Name, Summary, Writer
+from neo.backup.store.file_format import HEADER, MAGIC, START, Name, Summary
+from neo.backup.store.file_writer import Writer
 from neo.client.encoding.compression import decompress
 from neo.cluster.ids import without_chunks
 from neo.formats.backups import BLOB, RECORD, SEAL_HASHES, TRANSACTION, ZLIB, converted

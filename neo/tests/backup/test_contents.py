@@ -15,7 +15,7 @@ from neo.backup.store.contents import PIECE
 from neo.backup.store.directory import Directory
 from neo.backup.store.entries import CHUNK, METADATA, REMOVED, STORED, STORED_BLOB, Entry
 from neo.backup.store.errors import Damaged
-from neo.backup.store.file_format import CHECKPOINT, INDEXED
+from neo.backup.store.file_writer import CHECKPOINT, INDEXED
 from neo.client.blobs import record as blob_record
 from neo.protocol.checksum import checksum, record_checksum
 from neo.protocol.limits import BLOB_CHUNK, MiB

@@ -15,7 +15,8 @@ from neo.backup.saving.appending import Copying
 from neo.backup.source.source import BackupClient, State
 from neo.backup.store.directory import Directory
 from neo.backup.store.errors import Damaged
-from neo.backup.store.file_format import Name, read_entries
+from neo.backup.store.file_format import Name
+from neo.backup.store.file_reader import read_entries
 from neo.cluster.ids import tid_at, time_of
 from neo.history.errors import Interrupted
 from neo.protocol.limits import MiB

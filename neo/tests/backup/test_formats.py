@@ -10,7 +10,8 @@ from neo.backup.retention import merging
 from neo.backup.store.directory import Directory
 from neo.backup.store.entries import CHUNK
 from neo.backup.store.errors import Damaged
-from neo.backup.store.file_format import FORMAT, FRAME, ZSTD, _opened
+from neo.backup.store.file_format import FORMAT, FRAME, ZSTD
+from neo.backup.store.file_reader import _opened
 from neo.formats.backups import BLOB, TRANSACTION, ZLIB
 
 from .handmade import Format1Writer, OldWriter, add, entries_of, summary
