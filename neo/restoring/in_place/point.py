@@ -1,11 +1,10 @@
 """Which point in time is restored.  The command's own backup never changes the default."""
-import time
 from collections.abc import Callable
 
 from ...backup.location import Location
 from ...backup.store.branches import OrLatest, Time
 from ...cli.tids import future_text, is_future
-from ...cluster.ids import tid_at, tid_text
+from ...cluster.ids import tid_text
 from ...configuration.conf_syntax import UsageError
 from ...protocol.types import BackupPoint, RestorePlan
 from ..catalog import Point, point_named
@@ -13,8 +12,6 @@ from ..copier import Copier
 from ..procedure import Unchanged
 from ..resolve import Offer, Request
 from .cluster import ReplacedCluster
-
-OWN_BACKUP = 3600               # seconds for which a running site may add commits to that backup
 
 
 def check_not_future(request: Request, last_tid: int) -> None:
@@ -65,17 +62,13 @@ class Chooser:
                 return end.tid
         return 0
 
-    def remember_default(self, chosen: Point | Offer, is_site_running: bool) -> None:
+    def remember_default(self, chosen: Point | Offer) -> None:
         """Leave the default for the next run, also if this one goes to another point."""
         default: object = chosen
         if self._request.at is not None:
             default = self._fixed_earlier() or self._copier.resolution(self.location, Request())
         if isinstance(default, Point):
-            plan = self.plan_for(default)
-            if is_site_running:
-                end = time.time() + OWN_BACKUP
-                plan = plan._replace(newest=max(plan.newest, tid_at(end)), reported=int(end * 1000))
-            self._cluster.remember(plan)
+            self._cluster.remember(self.plan_for(default))
 
     def note_own_backup(self) -> None:
         if plan := self._cluster.plan:

@@ -190,7 +190,7 @@ class InPlaceRestore:
         cluster = self._cluster
         applications = applications_of(site.admin.describe())
         if cluster.has_data:
-            self._chooser.remember_default(chosen, bool(applications))
+            self._chooser.remember_default(chosen)
         if applications:
             self._save(is_paused=False)
             cluster.refresh()           # that backup may have later commits than were known

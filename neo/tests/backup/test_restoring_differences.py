@@ -184,10 +184,9 @@ def test_a_lost_blob_of_the_undoing_is_remembered_during_the_wait(site: Installa
     assert watched.has_waited and plan.undoing is None
 
 
-def test_the_default_survives_what_is_backed_up_during_the_wait(site: Installation) -> None:
-    """The backup has reported to the cluster, and the command dies before it notes that."""
+def test_the_default_survives_a_command_that_dies_after_its_backup(site: Installation) -> None:
+    """The backup has reported to the cluster, but the command has not noted that it was its own."""
     def back_up_and_die() -> None:
-        site.commit(b'meanwhile')
         site.back_up()
         raise SystemExit
 
@@ -195,8 +194,10 @@ def test_the_default_survives_what_is_backed_up_during_the_wait(site: Installati
     last_night = site.contents()
     site.back_up()
     site.commit(b'mistake')
+    watched = Watched(site, when_waiting=lambda: site.commit(b'meanwhile'))
+    watched.before_backup = back_up_and_die
     with pytest.raises(SystemExit):
-        Watched(site, when_waiting=back_up_and_die).restore(Request())
+        watched.restore(Request())
     said = site.restore_in_place()
     assert site.contents() == last_night, said
 

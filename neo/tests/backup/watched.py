@@ -27,6 +27,7 @@ class Watched:
 
     def __init__(self, site: Installation, when_waiting: Callable[[], object]) -> None:
         self.has_waited = False
+        self.before_backup: Callable[[], object] = lambda: None
         self.options = Options()
         self.plans: list[Plan] = []
         self._site = site
@@ -42,6 +43,8 @@ class Watched:
             InPlaceRestore(installed, copier).run(self.plans.append)
 
     def show(self, line: str) -> None:
+        if line.startswith('backing up'):
+            self.before_backup()
         if line.startswith(WAITING.partition('(')[0]):
             self.has_waited = True
             self._when_waiting()
