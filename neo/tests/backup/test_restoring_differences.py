@@ -11,6 +11,7 @@ from ZODB.utils import p64
 from ...backup.access import Access
 from ...backup.store.errors import BackupError
 from ...client.exception import ClusterUnavailable
+from ...cluster.table.cluster_version import PREVIOUS
 from ...copying.filestorage.target import RestoredFile
 from ...copying.plan import Plan as Options
 from ...local.process import Process
@@ -62,6 +63,8 @@ def test_the_next_backup_only_adds_what_was_appended(site: Installation, release
                       site.cluster.directory, former.Releases()).start()
         assert old.wait() == 0 and 'diverged' not in old.log(), old.log()
 
+    if release == 'previous':
+        site.replace(cluster_version=PREVIOUS)
     today, undo = roll_back_a_day(site)
     site.commit(b'on the other timeline')
     assert '1 transaction added' in site.restore_in_place(*undo)
