@@ -19,12 +19,14 @@ FILE_NAME = re.compile(r'\w[\w.@+-]*', re.ASCII)
 
 class Bundle(NamedTuple):
     """`host` is None in the bundle for applications.  `files` are the contents by name, and
-    `extras` are those that the holder's NEO needs."""
+    `extras` are those that the holder's NEO needs.  With `has_used_backup`, an earlier installation
+    has created the backup's directory."""
     cluster: str
     host: str | None
     files: dict[str, bytes]
     release: Release
     extras: tuple[str, ...]
+    has_used_backup: bool = False
 
     @property
     def variables(self) -> Variables:
@@ -34,7 +36,8 @@ class Bundle(NamedTuple):
     def packed(self) -> bytes:
         manifest = {'cluster': self.cluster, 'host': self.host, 'extras': self.extras,
                     'version': self.release.version, 'digest': self.release.digest,
-                    'constraints': self.release.constraints}
+                    'constraints': self.release.constraints,
+                    'has_used_backup': self.has_used_backup}
         members = {FILES + name: data for name, data in self.files.items()}
         members[WHEEL] = self.release.wheel
         # It comes last, so that a file which was cut short lacks it.
@@ -62,7 +65,7 @@ def read_bundle(path: str) -> Bundle:
         if not all(map(FILE_NAME.fullmatch, [*files, manifest['cluster']])):
             raise ValueError('unexpected name')
         return Bundle(manifest['cluster'], manifest['host'], files, release,
-                      tuple(manifest['extras']))
+                      tuple(manifest['extras']), manifest['has_used_backup'])
     except (tarfile.TarError, KeyError, TypeError, ValueError):
         raise UsageError('%s is damaged, or is not a bundle: copy it again from the directory that'
                          ' `neoctl init` wrote' % path)

@@ -64,14 +64,19 @@ class Deployment:
         # Nothing waits between these, because a new cluster forms only once all its servers run.
         for host in self._hosts:
             if host not in serving:
-                self._ask(host, INSTALL)
+                self._install(host)
         for host in serving:
             self._await([other for other in self._hosts if other != host])
-            self._ask(host, INSTALL)
+            self._install(host)
         if self._request.dry_run:
             return
         self._await(self._hosts)
         self._ask(self._hosts[0], STATUS)
+
+    def _install(self, host: str) -> None:
+        self._ask(host, INSTALL)
+        if not self._request.dry_run:
+            site.note_used_backup(self._directory, self._variables)
 
     def _await(self, hosts: list[str]) -> None:
         if not self._request.dry_run:

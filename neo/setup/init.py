@@ -8,11 +8,10 @@ from typing import Protocol
 from ..cluster.addresses import MASTER_PORT, advertisable, is_loopback, parse, readable
 from ..cluster.table.blob_settings import SCHEME, parse_endpoint, parse_url
 from ..configuration.conf_syntax import UsageError
-from ..disk import exists, make_directories
+from ..disk import exists, fsync_path, make_directories
 from ..local.control import node_ports
 from . import site
-from .paths import (AWS, BACKUP_KEY, CLUSTER, DATA, ETC, HIDDEN, READ_ONLY, SECRET, VARIABLES,
-                    is_within)
+from .paths import AWS, BACKUP_KEY, CLUSTER, DATA, ETC, SECRET, UNFIT, VARIABLES, is_within
 from .release import own_release
 from .system import write_file
 from .variables import NAME, Variables
@@ -63,8 +62,7 @@ def run(options: Options) -> list[str]:
     endpoint = _endpoint(options)
 
     if options.hosts:
-        make_directories(str(directory))
-        directory.chmod(0o700)
+        _make_private(directory)
         lines = ['%s: %s\n' % (role, secrets.token_hex(32)) for role in ROLES]
         _write_new(directory / SECRET, ''.join(lines))
     if options.backup is not None and variables.has_bucket:
@@ -77,6 +75,15 @@ def run(options: Options) -> list[str]:
         if former:
             site.bundle_path(directory, _host(former)).unlink(missing_ok=True)
     return _report(variables, directory)
+
+
+def _make_private(directory: Path) -> None:
+    """`make_directories` would give it to the owner of its parent, who may be Zope's user."""
+    parent = str(directory.absolute().parent)
+    make_directories(parent)
+    directory.mkdir(exist_ok=True)
+    directory.chmod(0o700)
+    fsync_path(parent)
 
 
 def _write_new(path: Path, text: str) -> None:
@@ -122,7 +129,8 @@ def _changed_variables(options: Options) -> Variables:
     _, port = variables.bind
     if options.rename:
         if not is_loopback(hosts[0]):
-            raise UsageError('--rename is only for a site on localhost')
+            raise UsageError('--rename is only for a site on localhost. To correct a name that is'
+                             ' not deployed yet, edit %s' % variables.source)
         return variables.changed(**_addresses([_host(options.rename)], port))
     if options.add:
         hosts.append(_host(options.add))
@@ -177,7 +185,7 @@ def _directory(option: str, text: str) -> str:
     if not re.fullmatch(r'(/[\w.+-]+)+/?', text, re.ASCII) or '..' in path.parts:
         raise UsageError('%s: %r is not an absolute path of letters, digits and ._+-'
                          % (option, text))
-    if closed := is_within(text, HIDDEN + READ_ONLY):
+    if closed := is_within(text, UNFIT):
         raise UsageError('%s: services cannot keep files under %s: choose a directory such as'
                          ' /srv/%s' % (option, closed, option.removeprefix('--')))
     return str(path)
@@ -202,6 +210,8 @@ def _with_backup(variables: Variables, text: str) -> Variables:
     if is_within(place, (variables.directory,)):
         raise UsageError('--backup: %s is for the database: choose another directory, on another'
                          ' disk if possible' % text)
+    if variables.has_bucket:            # the manual restores a directory without a key
+        return variables.changed(NEO_BACKUP=place, NEO_ENCRYPTION_KEY='')
     return variables.changed(NEO_BACKUP=place)
 
 

@@ -19,10 +19,17 @@ SECRET = 'secret'
 BACKUP_KEY = 'backup.key'
 AWS = 'aws.conf'
 NEOCTL_CONF = 'neoctl.conf'
+USED_BACKUP = 'used-backup'     # only in the site's directory: the place that was last installed
+# These are only in ETC.
+MONITOR_CONF = 'monitor.conf'
+MONITOR_SECRET = 'monitor.secret'
+IF_LOST = 'If it is lost, see "If neo-cluster is lost or stolen" in docs/emergencies.md'
 
 # The systemd unit hides these directories, or makes them read-only.
 HIDDEN = '/home', '/root', '/tmp', '/var/tmp', '/run'
 READ_ONLY = '/usr', '/boot', '/etc', '/dev', '/proc', '/sys'
+# No data may be in these.  An upgrade moves the last two, and `uninstall` deletes them.
+UNFIT = *HIDDEN, *READ_ONLY, CURRENT, RELEASES
 
 
 def is_within(path: str, directories: tuple[str, ...]) -> str | None:

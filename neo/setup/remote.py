@@ -1,5 +1,6 @@
 """The part of `neoctl deploy` that runs on a machine: as root, from the wheel in its bundle."""
 import json
+import os
 import sys
 
 from ..cli.confirmation import Declined
@@ -35,6 +36,7 @@ def run(path: str, job: str, request: Request) -> int:
 
 
 def main(path: str, job: str, request: str) -> int:
+    del os.environ['PYTHONPATH']        # the installed programs must not import the wheel's code
     try:
         return run(path, job, Request(**json.loads(request)))
     except (UsageError, Declined) as error:

@@ -99,6 +99,8 @@ def content_of(path: str | Path) -> bytes | None:
 
 def link(path: str, target: str) -> None:
     """Create or replace a symbolic link atomically and durably."""
+    if os.path.islink(path) and os.readlink(path) == target:
+        return
     directory, name = os.path.split(path)
     draft = Path(directory, '.%s~' % name)
     draft.unlink(missing_ok=True)

@@ -35,6 +35,9 @@ class Variables:
             elif line and not line.startswith('#'):
                 raise UsageError('%s, line %d: write NAME=value, and put a value with spaces or'
                                  ' special characters in single quotes' % (source, number))
+            elif line.endswith('\\'):
+                raise UsageError('%s, line %d: remove the backslash at the end of this comment, or'
+                                 ' systemd may ignore the next line' % (source, number))
         variables = cls(source, '\n'.join(lines) + '\n', values)
         variables._check()
         return variables

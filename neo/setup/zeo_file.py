@@ -1,6 +1,7 @@
 """What ZEO's FileStorage shows, without being opened as a database."""
 import fcntl
 import os
+import socket
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 
@@ -8,6 +9,8 @@ from ..cluster.ids import time_of, utc
 from ..copying.filestorage.data_file import DataFile
 from ..history.errors import MigrationError
 from . import old_database
+
+TIMEOUT = 10.0                  # seconds to connect to ZEO
 
 
 def described(path: str) -> str:
@@ -32,6 +35,29 @@ def _intact_tids(path: str) -> Iterator[int]:
     if os.path.getsize(path):
         with suppress(MigrationError):
             yield from DataFile(path).tids()
+
+
+def serves_another_file(address: str, data_fs: str) -> bool:
+    """Return whether ZEO is running at this address, although nothing has locked the file."""
+    if not _is_listening(address):
+        return False
+    with keeping_stopped(data_fs) as is_unlocked:
+        return is_unlocked
+
+
+def _is_listening(address: str) -> bool:
+    """The address is a socket's path, a port, or HOST:PORT."""
+    host, _, port = address.rpartition(':')
+    try:
+        if '/' in address:
+            with socket.socket(socket.AF_UNIX) as connection:
+                connection.settimeout(TIMEOUT)
+                connection.connect(address)
+        else:
+            socket.create_connection((host.strip('[]') or 'localhost', int(port)), TIMEOUT).close()
+    except (OSError, ValueError):
+        return False
+    return True
 
 
 def is_stopped_during(data_fs: str, copy: Callable[[], object]) -> bool:

@@ -53,14 +53,17 @@ class Install(SetupCommand):
         from ..system import changing_machine
         with changing_machine():
             directory = Path(self.bundle).parent
-            if site.has_site(directory):
+            has_site = site.has_site(directory)
+            if has_site:
                 site.check_credentials(directory)
                 site.write_bundles(directory)
             bundle = read_bundle(self.bundle)
             if bundle.host is None:
                 self._install_for_applications(bundle)
-            else:
-                self._install_server(bundle)
+                return
+            self._install_server(bundle)
+            if has_site and not self.dry_run:
+                site.note_used_backup(directory, bundle.variables)
 
     def _install_for_applications(self, bundle: 'Bundle') -> None:
         if self.restart:

@@ -19,7 +19,7 @@ from ...cluster.monitoring.summary import Data
 from ...cluster.table.policies import CHOSEN, KEEP_HISTORY, POLICIES
 from ...commands.base.arguments import argument, flag
 from ...configuration.conf_syntax import UsageError
-from ..paths import CLUSTER, OUT, STORAGE_CONF, USER, is_within
+from ..paths import CLUSTER, IF_LOST, OUT, STORAGE_CONF, USER, is_within
 from .base import SetupCommand
 
 if TYPE_CHECKING:
@@ -89,6 +89,8 @@ IN_USE = ('the move was finished earlier, and the cluster has later commits, whi
 OTHER_SITE = ('the cluster %s holds %s, so it cannot take %s. Nothing was copied. For a second site'
               ' on this machine, create a directory BACKUP, run `neoserver --dir DIR -c second'
               ' --bind 127.0.0.1:10100 --backup BACKUP` as a service, and follow docs/migration.md')
+NOT_SERVED = ('ZEO is running at %s, but has not opened %s. Give the file that it runs with in'
+              ' --zeo-conf')
 QUESTION = 'Does ZEO serve %s?'
 OTHER_FILE = UNCHANGED + '. Give the file that ZEO runs with in --zeo-conf'
 UNANSWERED = (UNCHANGED + '. A zeo.conf may be a leftover: name the one that ZEO runs with in'
@@ -179,6 +181,8 @@ class ReplaceZeo(SetupCommand):
         site = zeo_record.HeldSite(str(self.site.absolute()), server.data_fs)
         _refuse_other_site(out, name, site)
         self._check_backup(existing)
+        if server.address and zeo_file.serves_another_file(server.address, server.data_fs):
+            raise UsageError(NOT_SERVED % (server.address, server.data_fs))
         self._confirm(server, zopes)
 
         if existing is None:
@@ -227,7 +231,7 @@ class ReplaceZeo(SetupCommand):
     def _existing(self) -> 'Variables | None':
         """Return the variables of the cluster that an earlier run or the operator has prepared."""
         from ..install.machine import installed_variables
-        from ..site import IF_LOST, has_site, read_variables
+        from ..site import has_site, read_variables
         installed = installed_variables()
         if not has_site(self.directory):
             if installed:

@@ -2,10 +2,11 @@
 import json
 import os
 import pwd
+import re
 import sys
 import tempfile
-from collections.abc import Callable
-from contextlib import closing
+from collections.abc import Callable, Iterator
+from contextlib import closing, contextmanager
 from functools import partial
 from typing import Any, Protocol
 
@@ -28,6 +29,13 @@ TIMEOUT = 20.0                  # seconds to connect to the cluster, or to Zope'
 HOW_TO_CHECK = ('stop the site, and run `neomigrate -s SOURCE -f neo-cluster/neoctl.conf`: it'
                 ' compares the two, and copies what the cluster lacks (docs/migration.md)')
 RECORD = 'application.json'     # the user and the interpreter of the last run
+STORAGE_CONF = 'storage.conf'
+MASTERS = re.compile(rb'(?im)^[ \t]*master_nodes[ \t]+[^\r\n]*')
+OTHER_SITE = ('the applications of this machine use the cluster at %s, and the bundle is for'
+              ' another one, at %s. To switch them to that, first remove %s')
+OTHER_SECRET = ("the cluster accepts the installed secret, but not the bundle's. If you are"
+                ' rotating it, first deploy the servers. Otherwise, the bundle is outdated, or for'
+                ' another site')
 MOVE_ZOPE = 'see "Move Zope to a newer Python" in the file UPGRADE'
 
 
@@ -51,6 +59,7 @@ def install(bundle: Bundle, options: Options) -> None:
         python = os.path.abspath(options.python)
     if python:
         check_python(python)
+    _check_same_site(bundle, directory, options.timeout or TIMEOUT)
     steps = _file_steps(bundle, directory, user, python)
     if python:
         steps += _package_steps(bundle, python)
@@ -73,6 +82,44 @@ def install(bundle: Bundle, options: Options) -> None:
               % (directory, directory))
 
 
+def _check_same_site(bundle: Bundle, directory: str, timeout: float) -> None:
+    """Most clusters have the same name, and a running application rereads the secret."""
+    secret_file = os.path.join(directory, SECRET)
+    conf = content_of(os.path.join(directory, STORAGE_CONF))
+    present = _masters_in(conf or b'')
+    if not present or content_of(secret_file) in (None, bundle.files[SECRET]):
+        return
+    wanted = _masters_in(bundle.files[STORAGE_CONF])
+    with _secret_file(bundle) as new_file:
+        if _accepts(present, bundle.cluster, new_file, timeout):
+            return
+    if set(present.split()).isdisjoint(wanted.split()):
+        raise UsageError(OTHER_SITE % (present, wanted, directory))
+    if _accepts(present, bundle.cluster, secret_file, timeout):
+        raise UsageError(OTHER_SECRET)
+
+
+def _accepts(masters: str, cluster: str, secret_file: str, timeout: float) -> bool:
+    try:
+        _connect(masters, cluster, secret_file, timeout).close()
+    except POSError:
+        return False
+    return True
+
+
+def _masters_in(storage_conf: bytes) -> str:
+    return value_in('master_nodes', storage_conf.decode(errors='replace'), '') or ''
+
+
+@contextmanager
+def _secret_file(bundle: Bundle) -> Iterator[str]:
+    """Yield a file with the bundle's secret, which may not be installed yet."""
+    with tempfile.NamedTemporaryFile() as file:
+        file.write(bundle.files[SECRET])
+        file.flush()
+        yield file.name
+
+
 def _file_steps(bundle: Bundle, directory: str, user: str, python: str | None) -> list[Step]:
     steps = []
     cache = '%s/%s' % (CACHES, bundle.cluster)
@@ -80,6 +127,11 @@ def _file_steps(bundle: Bundle, directory: str, user: str, python: str | None) -
         steps.append(Step('give %s to the user %s' % (cache, user),
                           partial(give_directory, cache, user)))
     files = {**bundle.files, RECORD: json.dumps({'user': user, 'python': python}).encode()}
+    # The operator may have added keys.  Of the bundle's, only the addresses ever change.
+    present = content_of(os.path.join(directory, STORAGE_CONF))
+    if present and MASTERS.search(present):
+        line, = MASTERS.findall(files[STORAGE_CONF])
+        files[STORAGE_CONF] = MASTERS.sub(lambda _: line, present)
     for name, content in files.items():
         path = os.path.join(directory, name)
         owner, mode = (user, 0o600) if name == SECRET else ('root', 0o644)
@@ -93,10 +145,9 @@ def _switch(zope: ZopeConf, bundle: Bundle, steps: list[Step], user: str, python
             options: Options) -> None:
     """Take the steps, switch Zope, and say whether it may restart."""
     timeout = options.timeout or TIMEOUT
-    with tempfile.NamedTemporaryFile() as secret:       # the installed one may not exist yet
-        secret.write(bundle.files[SECRET])
-        secret.flush()
-        connect = partial(_connect, bundle, secret.name, timeout)
+    masters = _masters_in(bundle.files[STORAGE_CONF])
+    with _secret_file(bundle) as secret_file:
+        connect = partial(_connect, masters, bundle.cluster, secret_file, timeout)
         _refuse_empty_cluster(zope, connect)
         switch = Step('switch %s to the cluster, and keep its present version as %s\n%s'
                       % (zope.path, zope.previous(), zope.difference()), zope.switch)
@@ -185,10 +236,8 @@ def _user(name: str | None, previous: str | None, zope: ZopeConf | None) -> str:
     return name
 
 
-def _connect(bundle: Bundle, secret_file: str, timeout: float) -> Storage:
-    masters = value_in('master_nodes', bundle.files['storage.conf'].decode(), '')
-    assert masters is not None
-    return Storage(masters, bundle.cluster, read_only=True, cache_size=0, wait_timeout=timeout,
+def _connect(masters: str, cluster: str, secret_file: str, timeout: float) -> Storage:
+    return Storage(masters, cluster, read_only=True, cache_size=0, wait_timeout=timeout,
                    secret_file=secret_file)
 
 

@@ -1,9 +1,11 @@
 """What `neoctl install` verifies before it changes a machine.  Each check raises UsageError."""
+import errno
 import os
 import shutil
 import socket
 import sys
 from ipaddress import ip_address
+from pathlib import Path
 from typing import Any
 
 from ...cluster.addresses import is_address
@@ -16,7 +18,7 @@ NOBODY = 65534, 65534
 USE_SYSTEM_PYTHON = "use the system's Python. If that is too old, " + GET_PYTHON
 
 
-def check_hosts(own: str, hosts: list[str]) -> None:
+def check_machine(own: str) -> None:
     """Accept a machine that has its host's address or, behind NAT, its name."""
     name = socket.gethostname().lower()
     addresses = addresses_of(own)
@@ -25,10 +27,27 @@ def check_hosts(own: str, hosts: list[str]) -> None:
         raise UsageError('the bundle is for %s, but this machine is %s and does not have the'
                          ' address %s: install it there'
                          % (own, name, ' or '.join(sorted(addresses))))
-    for host in hosts:
-        if host != own and all(ip_address(address).is_loopback for address in addresses_of(host)):
-            raise UsageError('%s is another machine, but its name resolves to a loopback address'
-                             ' here: correct /etc/hosts' % host)
+
+
+def check_peer(host: str, bound: str) -> None:
+    """Check the name of another machine.  `bound` is the address on which all servers listen."""
+    addresses = list(map(ip_address, addresses_of(host)))
+    if all(address.is_loopback for address in addresses):
+        raise UsageError('%s is another machine, but its name resolves to a loopback address'
+                         ' here: correct /etc/hosts' % host)
+    if bound == '0.0.0.0' and all(address.version == 6 for address in addresses):
+        raise UsageError('%s has only IPv6: write [::] in place of 0.0.0.0 in NEO_BIND' % host)
+
+
+def check_port(host: str, port: int) -> None:
+    """Otherwise, another server's status page could pass for that of this one."""
+    family = socket.AF_INET6 if ':' in host else socket.AF_INET
+    try:
+        socket.create_server((host, port), family=family).close()
+    except OSError as error:
+        if error.errno == errno.EADDRINUSE:     # the server reports all other errors
+            raise UsageError('port %d is in use: stop the program that `ss -tlnp` shows for it'
+                             % port)
 
 
 def as_user() -> dict[str, Any]:
@@ -78,6 +97,24 @@ def check_reachable(directory: str) -> None:
     if call('test', '-d', parent, '-a', '-x', parent, **as_user()).returncode:
         raise UsageError('the user %s cannot enter %s, and so could not use %s: check its'
                          ' permissions' % (USER, parent, directory))
+
+
+def check_mounted(directory: str) -> None:
+    """Refuse to create a directory underneath a disk of /etc/fstab that is not mounted."""
+    configured = _mount_points('--fstab')
+    mounted = _mount_points('--kernel')
+    path = Path(directory).resolve()
+    # Only the nearest disk matters: a spare one above it may well be absent.
+    for point in path, *path.parents[:-1]:
+        if point in mounted:
+            return
+        if point in configured:
+            raise UsageError('the disk for %s is not mounted: mount %s' % (directory, point))
+
+
+def _mount_points(table: str) -> set[Path]:
+    lines = call('findmnt', table, '--list', '--output=TARGET').stdout.splitlines()
+    return {Path(line).resolve() for line in lines if line.startswith('/')}
 
 
 def check_unused(directory: str, *own_files: str) -> None:

@@ -14,13 +14,15 @@ from typing import NamedTuple
 
 from ...cli.confirmation import guard
 from ...cluster.addresses import is_loopback
+from ...cluster.nodes.roles import NODE
 from ...configuration.conf_syntax import UsageError
-from ...local.control import CONF
+from ...local.control import CONF, node_ports
+from ...saved_files import normalized
 from .. import previous_release
 from ..bundle import Bundle
-from ..paths import BACKUP_KEY, CURRENT, DATA, ETC, NEOCTL_CONF, SECRET, USER, VARIABLES
+from ..paths import (BACKUP_KEY, CURRENT, DATA, ETC, IF_LOST, MONITOR_CONF, MONITOR_SECRET,
+                     NEOCTL_CONF, SECRET, USER, VARIABLES)
 from ..release import template
-from ..site import IF_LOST, MONITOR_CONF, MONITOR_SECRET
 from ..system import Step, content_of, give_directory, ids, is_owner, link, must, take, write_file
 from ..variables import Variables
 from . import checks, readiness
@@ -31,6 +33,12 @@ DATABASE = 'storage.sqlite'     # in the data directory
 STATE = 'master.state'
 # A server reads these again for each connection, or not at all.
 NEED_NO_RESTART = SECRET, MONITOR_SECRET, MONITOR_CONF
+DISAPPEARED = ('%s has disappeared: mount its disk, or put your copy of its files there. To begin'
+               ' with an empty one, run `mkdir -p %s`')
+OTHER_SECRETS = ('the bundle has none of the secrets of the role %s in %s, so it is outdated, or'
+                 ' for another site. To change a secret, follow "Rotate a secret" in'
+                 ' docs/security.md. Otherwise, use the directory from which this machine was last'
+                 ' installed. %s')
 FOR_STAGING = ('For staging on this machine, copy a backup into a FileStorage: `neobackup --restore'
                ' BACKUP --to-filestorage DIR/Data.fs --blob-dir DIR/blobs`')
 
@@ -86,9 +94,10 @@ class Machine:
         self._request = request
         self._variables = bundle.variables
         self._installed = installed_variables()
-        checks.check_hosts(bundle.host, self._variables.hosts)
+        self._check_hosts(bundle.host)
         if self._installed:
             self._check_same_site(self._installed)
+        self._check_secrets()
         self._check_directories()
         self._service = own_service()
         self._programs = Programs(bundle, request.downgrade, self._installed is not None)
@@ -101,6 +110,15 @@ class Machine:
                              ' machine at a time')
 
     # -- checks ---------------------------------------------------------------------------------
+    def _check_hosts(self, own: str) -> None:
+        checks.check_machine(own)
+        bound, _ = self._variables.bind
+        # The name of a lost machine may be gone, and must not keep the others from changing.
+        known = self._installed.hosts if self._installed else []
+        for host in self._variables.hosts:
+            if host != own and host not in known:
+                checks.check_peer(host, bound)
+
     def _check_same_site(self, installed: Variables) -> None:
         new = self._variables
         if installed.cluster != new.cluster:
@@ -110,30 +128,40 @@ class Machine:
         if installed.host != new.host and not is_loopback(installed.host.strip('[]')):
             raise UsageError('this machine is %s, but the bundle is for %s'
                              % (installed.host, new.host))
-        secret = content_of(Path(ETC, SECRET))
-        if secret and _lines(secret).isdisjoint(_lines(self._bundle.files[SECRET])):
-            raise UsageError('the bundle has none of the secrets in %s/%s: use the directory from'
-                             ' which this machine was installed. %s' % (ETC, SECRET, IF_LOST))
+        has_moved = os.path.realpath(installed.directory) != os.path.realpath(new.directory)
+        # A copy may lack the latest commits.
+        if has_moved and os.path.exists(Path(installed.directory, DATABASE)):
+            raise UsageError('NEO_DIR has changed, but the database is still in %s: stop the'
+                             ' server, and move all files from there to %s'
+                             % (installed.directory, new.directory))
+
+    def _check_secrets(self) -> None:
+        """Each role counts: an old copy of the directory must not bring a stolen secret back."""
+        path = Path(ETC, SECRET)
+        present = _secrets_by_role(content_of(path) or b'')
+        wanted = _secrets_by_role(self._bundle.files[SECRET])
+        for role in sorted(present.keys() & wanted.keys()):
+            if present[role].isdisjoint(wanted[role]):
+                raise UsageError(OTHER_SECRETS % (role, path, IF_LOST))
         key = content_of(Path(ETC, BACKUP_KEY))
-        if key and self._bundle.files.get(BACKUP_KEY, key) != key:
+        if key and self._bundle.files.get(BACKUP_KEY) not in (None, normalized(key)):
             raise UsageError('the bundle has another key than %s/%s, which the backup needs: copy'
                              " that into the site's directory. For a new backup with a new key,"
                              ' first rename the old one' % (ETC, BACKUP_KEY))
-        has_data = os.path.exists(Path(installed.directory, DATABASE))
-        if has_data and not os.path.exists(Path(new.directory, DATABASE)):
-            raise UsageError('NEO_DIR has changed, but %s has no database: stop the server, and'
-                             ' move the files of %s there' % (new.directory, installed.directory))
 
     def _check_directories(self) -> None:
         data = self._variables.directory
         backup = self._variables.backup_directory
         in_use = []
         if self._installed:
-            in_use = [self._installed.directory, self._installed.backup]
+            in_use = [data, self._installed.backup]
+        if self._bundle.has_used_backup:
+            in_use.append(backup)
         for path in filter(None, (data, backup)):
-            if path in in_use and not os.path.isdir(path):
-                raise UsageError('%s has disappeared: mount its disk. If the disk is new, run'
-                                 ' `mkdir -p %s`' % (path, path))
+            if not os.path.isdir(path):
+                checks.check_mounted(path)
+                if path in in_use:
+                    raise UsageError(DISAPPEARED % (path, path))
             checks.check_reachable(path)
         if not is_owner(USER, data):
             checks.check_unused(data, DATABASE, CONF)
@@ -183,8 +211,11 @@ class Machine:
     def must_wait_for_others(self) -> bool:
         """Return whether the other servers must be up to date before this one restarts.  They
         cannot stand in for one that has run alone, and need not for one that is new or behind."""
-        has_others = self._installed is not None and len(self._installed.hosts) > 1
-        return has_others and self._is_up_to_date()
+        if self._installed is None or len(self._installed.hosts) == 1:
+            return False
+        if self._restarts:
+            return readiness.is_up_to_date_soon(self._installed)
+        return self._is_up_to_date()
 
     def _is_up_to_date(self) -> bool:
         if self._installed is None or not self._is_running:
@@ -195,7 +226,11 @@ class Machine:
         """An old copy of the site's directory may lack the alerts, or the backup."""
         if self._installed is None:
             return
-        lost = sorted(self._installed.values.keys() - self._variables.values.keys())
+        old = self._installed.values
+        new = self._variables.values
+        if changed := sorted(name for name in old.keys() & new.keys() if old[name] != new[name]):
+            print('note: the bundle changes ' + ', '.join(changed), flush=True)
+        lost = sorted(old.keys() - new.keys())
         loss = '%s would lose %s' % (self._bundle.host, ', '.join(lost))
         if lost and self._request.dry_run:
             print('note: ' + loss)
@@ -247,6 +282,7 @@ class Machine:
             if self._service.is_running():
                 raise UsageError('%s does not stop the server' % self._service.name)
             try:
+                self._check_ports()
                 self._write_files()
                 self._programs.switch()
                 self._start_service(self._variables)
@@ -255,7 +291,12 @@ class Machine:
                     raise
                 self._roll_back(self._installed, error)
                 raise UsageError('%s. The machine is back in its previous state' % error)
-            self._programs.keep_replaced()
+
+    def _check_ports(self) -> None:
+        host, master_port = self._variables.bind
+        for port in node_ports(master_port):
+            checks.check_port(host, port)
+        checks.check_port(*self._variables.status_page)
 
     def _start_service(self, variables: Variables) -> None:
         # The commands find the server through this link.
@@ -268,7 +309,8 @@ class Machine:
         try:
             self._service.stop()
             for file in self._files:
-                if file.previous is not None:
+                # If the disk is full, the server must start again without any write.
+                if file.previous is not None and file.previous != content_of(file.path):
                     file.write(file.previous)
             self._programs.undo_switch()
             self._start_service(installed)
@@ -276,9 +318,16 @@ class Machine:
             raise UsageError('%s. Restoring the previous state failed too: %s' % (cause, error))
 
 
-def _lines(secrets: bytes) -> set[bytes]:
-    lines = map(bytes.strip, secrets.splitlines())
-    return {line for line in lines if line and not line.startswith(b'#')}
+def _secrets_by_role(content: bytes) -> dict[str, set[str]]:
+    """The servers' own reader needs more than the standard library."""
+    secrets: dict[str, set[str]] = {}
+    for line in content.decode('utf-8-sig', errors='replace').splitlines():
+        role, colon, secret = map(str.strip, line.partition(':'))
+        if not colon:
+            role, secret = NODE, role
+        if secret and not line.lstrip().startswith('#'):
+            secrets.setdefault(role, set()).add(secret)
+    return secrets
 
 
 def _has_user(user: str | int) -> bool:

@@ -33,7 +33,7 @@ class Programs:
         self._release = release = bundle.release
         self._extras = bundle.extras
         self._current = inspect(CURRENT)
-        self._replaced: str | None = None
+        self._links: dict[str, str] = {}        # their targets before the switch
         if self._current and is_installed:
             check_step(self._current.version, release.version, downgrade)
 
@@ -59,7 +59,9 @@ class Programs:
         if current.digest != self._release.digest:
             return current              # it was downgraded before, or never upgraded
         previous = inspect(PREVIOUS)
-        if previous is None or order(previous.version) > order(current.version):
+        if previous and order(previous.version) > order(current.version):
+            return current              # this older neoctl has downgraded it before
+        if previous is None:
             raise UsageError('this machine has kept no release before NEO %s, so there is nothing'
                              ' to downgrade to' % current.version)
         return previous
@@ -98,13 +100,18 @@ class Programs:
         """Make the environment the current one.  The server must be stopped."""
         if self.is_current:
             return
-        if os.path.islink(CURRENT):
-            self._replaced = os.path.realpath(CURRENT)
-        elif os.path.exists(CURRENT):
+        if os.path.isdir(CURRENT) and not os.path.islink(CURRENT):
             # tools/install has made it.  Its scripts work again whenever the link points to it.
             version = self._current.version if self._current else '0'
-            self._replaced = '%s/%s-%d' % (RELEASES, version, os.stat(CURRENT).st_ino)
-            os.rename(CURRENT, self._replaced)
+            moved = '%s/%s-%d' % (RELEASES, version, os.stat(CURRENT).st_ino)
+            os.rename(CURRENT, moved)
+            link(CURRENT, moved)
+        self._links = {path: os.path.realpath(path) for path in (CURRENT, PREVIOUS)
+                       if os.path.islink(path)}
+        # This comes first: a downgrade must also work if the server then fails to start.
+        replaced = self._links.get(CURRENT, self.directory)
+        if replaced != self.directory:
+            link(PREVIOUS, replaced)
         link(CURRENT, self.directory)
         os.makedirs(LINKS, exist_ok=True)
         for command in Path(CURRENT, 'bin').glob('neo*'):
@@ -112,13 +119,10 @@ class Programs:
                 link(os.path.join(LINKS, command.name), str(command))
 
     def undo_switch(self) -> None:
-        if self._replaced:
-            link(CURRENT, self._replaced)
-
-    def keep_replaced(self) -> None:
-        """Keep the release that ran until the switch, for a downgrade."""
-        if self._replaced not in (None, self.directory):
-            link(PREVIOUS, str(self._replaced))
+        for path, target in self._links.items():
+            link(path, target)
+        if self._links and PREVIOUS not in self._links:
+            Path(PREVIOUS).unlink(missing_ok=True)
 
 
 def _remove_unused() -> None:

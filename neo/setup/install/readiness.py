@@ -11,6 +11,7 @@ from .services import Service
 NO_ANSWER = 'its status page does not answer'
 ANSWER_TIMEOUT = 5.0            # seconds
 START_TIMEOUT = 120.0
+FAILOVER = 20.0
 CATCH_UP_TIMEOUT = 3600.0
 PAUSE = .5                      # seconds between two questions
 REPORT_EVERY = 10.0
@@ -28,6 +29,16 @@ def why_not_up_to_date(variables: Variables) -> str | None:
     if response.status == HTTPStatus.OK:
         return None
     return one_line(text)
+
+
+def is_up_to_date_soon(variables: Variables) -> bool:
+    """During a failover, as after an interrupted deploy, no server is up to date."""
+    deadline = time.monotonic() + FAILOVER
+    while why_not_up_to_date(variables):
+        if time.monotonic() > deadline:
+            return False
+        time.sleep(PAUSE)
+    return True
 
 
 def await_start(variables: Variables, service: Service) -> None:

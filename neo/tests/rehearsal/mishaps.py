@@ -104,7 +104,7 @@ def _slip_in_variables(operator: Operator) -> None:
     operator.admin.write(VARIABLES, working + 'NEO_SMTP = mail\n')
     operator.refuses('neoctl deploy', r'neo.env, line \d+: write NAME=value')
     operator.admin.write(VARIABLES, working + 'NEO_DIR=/srv/new\n')
-    operator.refuses('neoctl deploy', 'db1: NEO_DIR has changed, but /srv/new has no database')
+    operator.refuses('neoctl deploy', 'db1: NEO_DIR has changed, but the database is still in')
 
     # Only the server can tell that this is wrong.  The other two must not get it.
     operator.admin.write(VARIABLES, working + 'NEO_KEEP=soon\n')

@@ -1,5 +1,6 @@
 """What `neoctl init` writes and refuses.  test_service.py and the rehearsal install it."""
 import io
+import os
 import subprocess
 import sys
 import tarfile
@@ -18,6 +19,7 @@ from ...setup.release import check_step, template
 from ...setup.variables import Variables
 from ..advice import advised
 from ..ctl.prepared import command_of
+from ..needs import need_root
 from ..pages import text
 
 OUT = Path('neo-cluster')
@@ -74,6 +76,7 @@ def test_each_holder_gets_only_its_own(run: Run) -> None:
     ('db1 -c a/b', 'is not a name'),
     ('db1 --backup backup', 'not an absolute path'),
     ('db1 --backup /home/backup', 'cannot keep files under /home'),
+    ('db1 --data /opt/neo/data', 'cannot keep files under /opt/neo'),
     ('db1 --backup /var/lib/neo', 'is for the database'),
     ('db1 --backup https://example.com/backups', 'with --endpoint'),
     ('db1 --backup s3://backups', 'needs a prefix'),
@@ -82,6 +85,42 @@ def test_each_holder_gets_only_its_own(run: Run) -> None:
 def test_a_refusal_writes_nothing(run: Run, arguments: str, reason: str) -> None:
     assert reason in run('init', *arguments.split(), status=1)
     assert not OUT.exists()
+
+
+@pytest.mark.parametrize('name, addition, reason', [
+    ('neo.env', 'NEO_DIR=/var/tmp/neo', 'cannot keep files under /var/tmp'),
+    ('neo.env', 'NEO_BACKUP=/opt/neo-releases/backup', 'cannot keep files under /opt/neo-releases'),
+    ('secret', 'nodes: 0123456789abcdef', 'line 4 does not begin with'),
+    ('secret', 'operator: short', 'needs 16 characters'),
+    ('neo.conf', '[admin]', 'would have no effect')])
+def test_a_harmful_edit_reaches_no_bundle(run: Run, name: str, addition: str, reason: str) -> None:
+    run('init', 'db1')
+    before = bundle('db1')
+    with open(OUT / name, 'a') as file:
+        file.write(addition + '\n')
+    assert reason in run('init', status=1)
+    assert bundle('db1') == before
+
+
+def test_a_script_that_was_saved_on_windows(run: Run) -> None:
+    run('init', 'db1')
+    (OUT / 'alert').write_text('#!/bin/sh\r\ntrue\r\n', encoding='utf-8-sig')
+    run('init')
+    assert bundle('db1').files['alert'] == b'#!/bin/sh\ntrue\n'
+
+
+def test_root_keeps_the_secrets_in_the_directory_of_a_user(run: Run) -> None:
+    need_root()
+    os.mkdir('plone')
+    os.chown('plone', 65534, 65534)
+    run('init', 'db1', '--dir', 'plone/neo-cluster')
+    assert {path.owner() for path in Path('plone').rglob('*')} == {'root'}
+
+
+def test_a_backup_that_leaves_its_bucket_needs_no_key(run: Run) -> None:
+    run('init', 'db1', '--backup', BUCKET)
+    run('init', '--backup', '/srv/backup')
+    assert not bundle('db1').variables.values['NEO_ENCRYPTION_KEY']
 
 
 def test_a_site_grows_and_keeps_its_secrets_and_edits(run: Run) -> None:
@@ -134,7 +173,7 @@ def test_sh_reads_the_same_value(run: Run, value: str) -> None:
 
 
 @pytest.mark.parametrize('line', ['X = hunter2', 'X=hunter2 # comment', 'X="$hunter2"',
-                                  'export X=hunter2', 'X=~hunter2'])
+                                  'export X=hunter2', 'X=~hunter2', '# hunter2\\'])
 def test_a_line_that_systemd_and_sh_read_differently(line: str) -> None:
     with pytest.raises(UsageError, match='neo.env, line 2') as error:
         Variables.parse('neo.env', b'# A comment.\n' + line.encode())

@@ -1,13 +1,20 @@
 """`neoctl install`, `deploy` and `uninstall` on a machine with supervisor."""
 import os
+import re
 import shlex
+import socket
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
 import ZODB
 
+from ...own_version import __version__
+from ...setup.install.programs import COMPLETE
+from ...setup.release import digest_of, package_files
 from ..advice import advised
-from .private_machine import HOME, play, shell
+from .private_machine import BIN, HOME, play, shell
 
 VARIABLES = Path('neo-cluster/neo.env')
 INSTALL = 'neoctl install neo-cluster/localhost.tar'
@@ -62,7 +69,7 @@ def the_life_of_a_server() -> None:
     assert shell(COUNT) == '2\n'
 
     VARIABLES.write_text(working + 'NEO_DIR=/var/lib/other\n')
-    assert 'has no database' in shell('neoctl deploy', 1)
+    assert 'the database is still in' in shell('neoctl deploy', 1)
     VARIABLES.write_text(working)
     shell('neoctl init localhost --backup %s/backup --dir other' % HOME)
     assert 'none of the secrets' in shell('neoctl deploy --dir other', 1)
@@ -77,7 +84,117 @@ def the_life_of_a_server() -> None:
     assert shell(COUNT) == '3\n'
 
 
+def refused(command: str, reason: str) -> None:
+    assert reason in shell(command, 1)
+
+
+@contextmanager
+def edited(path: Path, pattern: str, replacement: str) -> Iterator[None]:
+    before = path.read_text()
+    path.write_text(re.sub(pattern, replacement, before))
+    yield
+    path.write_text(before)
+
+
+def mistakes_before_the_first_start() -> None:
+    shell('neoctl init localhost --backup %s/backup' % HOME)
+    Path('/etc/fstab').write_text('/dev/sdz1 %s/backup ext4 nofail 0 0\n' % HOME)
+    refused(INSTALL + ' -n', 'is not mounted')
+    Path('/etc/fstab').unlink()
+
+    shell('mkdir /etc/neo && echo the only copy > /etc/neo/backup.key')
+    shell('echo another key > neo-cluster/backup.key')
+    refused(INSTALL + ' -n', 'has another key')
+    shell('rm /etc/neo/backup.key neo-cluster/backup.key')
+
+    shell('printf "127.0.0.1 localhost db1\\nfd00::2 db2\\n" > /etc/hosts')
+    shell('neoctl init db1 db2 --backup /opt/shared --dir ipv6')
+    refused('neoctl install -n ipv6/db1.tar', 'db2 has only IPv6')
+
+    with socket.create_server(('127.0.0.1', 10010)):
+        refused(INSTALL + ' -t 5', 'port 10010 is in use')
+
+
+def mistakes_on_a_running_site() -> None:
+    application = 'neoctl install -t 2 --user nobody %s/application.tar'
+    shell('neoctl init localhost --backup %s/backup' % HOME)
+    shell(INSTALL)
+    shell(application % 'neo-cluster')
+
+    with edited(Path('neo-cluster/secret'), 'node: .*', 'node: the one that was stolen'):
+        refused('neoctl deploy -n', 'none of the secrets of the role node')
+    with edited(Path('neo-cluster/secret'), 'client: .*', 'client: not yet on the servers'):
+        refused(application % 'neo-cluster' + ' -n', 'first deploy the servers')
+    shell('neoctl init staging --dir staging')
+    refused(application % 'staging' + ' -n', 'the bundle is for another one')
+
+    storage_conf = Path('/etc/neo/clients/main/storage.conf')
+    with edited(storage_conf, 'master_nodes .*', 'read-only true\nmaster_nodes previous:10000'):
+        shell(application % 'neo-cluster')
+        assert 'read-only true\n    master_nodes localhost:10000\n' in storage_conf.read_text()
+
+    shell('cp -a /var/lib/neo/main /var/lib/neo/copy')
+    with edited(VARIABLES, '/var/lib/neo/main', '/var/lib/neo/copy'):
+        refused('neoctl deploy -n', 'the database is still in')
+
+    # The name of a lost machine is gone.
+    with (edited(VARIABLES, 'NEO_MASTERS=.*', "NEO_MASTERS='localhost lost'"),
+          edited(Path('/etc/neo/neo.env'), 'NEO_MASTERS=.*', "NEO_MASTERS='localhost lost'")):
+        shell(INSTALL + ' -n')
+
+    # The machine is new, and nobody has mounted the backup's disk.
+    shell('supervisorctl stop neoserver && rm -r /etc/neo /var/lib/neo backup')
+    refused('neoctl deploy -n', 'backup/main has disappeared')
+
+
+def _build_the_next_release() -> str:
+    """Make its environment as `deploy` would, but without downloads.  Return its neoctl."""
+    major, minor = __version__.split('.')[:2]
+    version = '%s.%d' % (major, int(minor) + 1)
+    draft = Path('/opt/neo-releases/draft')
+    shell('mkdir -p %s/others && cd /opt/neo && mount --bind others %s/others && tar -c'
+          ' --exclude=./others --exclude=tests . | tar -x -C %s' % (draft, draft, draft))
+    module, = draft.glob('lib/*/site-packages/neo/own_version.py')
+    module.write_text(module.read_text().replace(__version__, version))
+    digest = digest_of(package_files(module.parent))
+    (draft / COMPLETE).touch()
+    shell('mv %s %s-%s' % (draft, draft.with_name(version), digest))
+    return '%s-%s/bin/python -m neo.scripts.neoctl' % (draft.with_name(version), digest)
+
+
+def upgrades_that_fail() -> None:
+    def release() -> str:
+        return shell(BIN + '/neoctl --version')
+
+    shell('neoctl init localhost --backup %s/backup' % HOME)
+    shell(INSTALL)
+    old = release()
+    newer = _build_the_next_release()
+
+    # /opt/neo cannot be renamed.
+    shell('mount --rbind /opt/neo /opt/neo')
+    refused(newer + ' deploy', 'back in its previous state')
+    shell('umount --lazy /opt/neo')
+
+    shell('mv /etc/neo /etc/full && mkdir /etc/neo && mount -t tmpfs -o size=64k none /etc/neo &&'
+          ' cp -a /etc/full/. /etc/neo && ! cp /dev/zero /etc/neo/filler')
+    with edited(VARIABLES, r'\Z', 'NEO_KEEP=40d\n'):
+        refused('neoctl deploy', 'back in its previous state')
+    shell('rm /etc/neo/filler')
+
+    # A server that was stopped is not rolled back, so the operator downgrades it.
+    shell('supervisorctl stop neoserver')
+    with edited(VARIABLES, r'\Z', 'NEO_KEEP=soon\n'):
+        refused(newer + ' deploy', 'does not start')
+    assert release() != old
+    shell(newer + ' deploy --downgrade -y')
+    assert release() == old
+    assert 'is up to date' in shell('neoctl deploy --downgrade')
+
+
 @pytest.mark.release
 @pytest.mark.timeout(660)       # beyond the limit of `play`
-def test_the_life_of_a_server(tmp_path: Path) -> None:
-    play(the_life_of_a_server, tmp_path)
+@pytest.mark.parametrize('scenario', [the_life_of_a_server, mistakes_before_the_first_start,
+                                      mistakes_on_a_running_site, upgrades_that_fail])
+def test_on_a_private_machine(scenario: Callable[[], None], tmp_path: Path) -> None:
+    play(scenario, tmp_path)

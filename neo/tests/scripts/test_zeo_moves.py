@@ -78,6 +78,7 @@ def a_deployed_site() -> None:
     shell('supervisorctl update')
     wait_for(lambda: b'RUNNING' in subprocess.run(['supervisorctl', 'status', 'zeo'],
                                                   capture_output=True).stdout, 'ZEO')
+    assert 'but has not opened' in shell(MOVE % 'site/current' + ' --user runner -y', 1)
     move = MOVE % 'site/current' + ' --user runner --zeo-conf real.conf'
     assert 'Do not switch yet' in shell(move, 1)
     shell('supervisorctl stop zeo')
