@@ -163,7 +163,7 @@ class Incomplete(IntEnum):
 
 class RefusalCause(IntEnum):
     """Why applications are kept out: an unfinished RESTORE in place, the primary's own SERVER, an
-    unfinished REFRESH, or in NEO 2.9 an EARLIER_BACKUP.  No primary reports UNKNOWN."""
+    unfinished REFRESH, or a new cluster beside an EARLIER_BACKUP.  No primary reports UNKNOWN."""
     UNKNOWN, RESTORE, SERVER, REFRESH, EARLIER_BACKUP = range(5)
 
 

@@ -40,6 +40,13 @@ class Stopwatch(NamedTuple):
 
 
 # -- notes that keep applications out ---------------------------------------------------------
+class AwaitedBackup(NamedTuple):
+    """The backup that the site had when the installer of NEO 2.9 created this cluster."""
+    host: str
+    location: str
+    confirmed: int              # the last term in which the cluster was still new, or 0
+
+
 class InPlacePlan(NamedTuple):
     """The RestorePlan of a timeline."""
     timeline: str
@@ -61,6 +68,9 @@ class Refresh(NamedTuple):
     time: int
 
 
+EARLIER_BACKUP = _declare(
+    'earlier backup', AwaitedBackup, WITH_TABLE, keeps_applications_out=True,
+    if_lost='Applications may begin an empty site.')
 IN_PLACE = _declare(
     'in place', InPlacePlan, FLUSHED, keeps_applications_out=True,
     if_lost='Applications are admitted to partial data, of which the table still warns. A repeated'

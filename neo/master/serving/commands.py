@@ -120,7 +120,7 @@ def job_problems(backups: Backups, imports: Imports, last_tid: int | None,
     found = []
     for refusal in refused_for:
         # The table shows an unfinished restore or refresh, which needs no person to decide.
-        if refusal.cause == RefusalCause.SERVER:
+        if refusal.cause in (RefusalCause.SERVER, RefusalCause.EARLIER_BACKUP):
             found.append(JobProblem(AWAITED_RESTORE, refusal.text))
             break
     if failure := backups.failed_check():

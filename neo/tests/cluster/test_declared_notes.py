@@ -104,7 +104,7 @@ def test_a_text_that_neo_2_2_has_dropped_gets_its_default() -> None:
 
 def test_two_notes_keep_applications_out() -> None:
     assert {name for name, note in ALL.items() if note.keeps_applications_out} == {
-        'in place', 'staging'}
+        'earlier backup', 'in place', 'staging'}
 
 
 def test_the_notes_leave_room_for_those_of_a_later_release() -> None:

@@ -3,7 +3,8 @@
 Whatever treats the cluster as the truth asks `Completeness.reason`, and never the flags from which
 that is derived."""
 from ....cluster.nodes.node import refused
-from ....cluster.notes.declared import FIRST_COPY, INCOMPLETE_PROMOTION, Flag, Goal
+from ....cluster.notes.declared import (EARLIER_BACKUP, FIRST_COPY, INCOMPLETE_PROMOTION,
+                                        AwaitedBackup, Flag, Goal)
 from ....cluster.table.incomplete import ACCEPT, incomplete_in, incomplete_text, is_partial
 from ....cluster.table.partition_table import PartitionTable
 from ....cluster.table.sites import SiteRole, role_of
@@ -50,6 +51,17 @@ class Completeness:
         if not last and any(cut.last for cut in table.cuts):
             return Incomplete.EMPTIED
         return Incomplete.NO
+
+    def awaited_backup(self) -> AwaitedBackup | None:
+        """Return the backup with the site's data, if NEO 2.9 was still waiting for its restore.
+        The note alone means nothing: the storage of a replaced machine has reported it too."""
+        backup = self._notes.first(EARLIER_BACKUP)
+        if backup is None or self._tables.in_force.upstream is not None:
+            return None
+        is_unfinished = backup.confirmed > 0 and is_partial(self.reason)
+        if is_unfinished or not self._transactions.last_told:
+            return backup
+        return None
 
     # -- a standby --------------------------------------------------------------------------------
     def _goal(self) -> list[int]:

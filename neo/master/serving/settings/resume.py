@@ -1,6 +1,7 @@
 """`neoctl resume` ends the suspensions that the cluster has begun by itself."""
 from ....cluster.durations import period_words
 from ....cluster.nodes.node import Peer, handles, refused
+from ....cluster.notes.declared import EARLIER_BACKUP
 from ....cluster.table.blob_settings import is_by_operator, suspension_text
 from ....cluster.table.incomplete import ACCEPT, REASONS, is_partial
 from ....cluster.table.policies import COLLECT_EVERY, KEEP_HISTORY
@@ -10,6 +11,7 @@ from ...announcements import ordered
 from ..parts import MasterWithServing
 
 ACCEPTED = 'the data counts as complete although %s, so its backups replace the earlier ones'
+NEW_SITE = 'applications may begin a new site in this empty cluster'
 
 
 @handles(ResumePolicies, sender=NodeKind.ADMIN)
@@ -21,6 +23,7 @@ def resume(master: MasterWithServing, peer: Peer, packet: ResumePolicies, reques
     if not incomplete and master.imports.has_unfinished_migration():
         incomplete = Incomplete.MIGRATION       # the site is live, and only the warning is left
     accepts = packet.accepts_data and is_partial(incomplete)
+    ends_wait = packet.accepts_data and master.serving.completeness.awaited_backup() is not None
     if not accepts:
         master.serving.completeness.check_resumption()
     elif master.serving.holds.has_importers():
@@ -28,7 +31,9 @@ def resume(master: MasterWithServing, peer: Peer, packet: ResumePolicies, reques
     policies, effects = _resumed(table.policies)
     if accepts:
         effects = '; '.join(filter(None, [ACCEPTED % REASONS[incomplete], effects]))
-    changes = accepts or policies != table.policies
+    elif ends_wait:
+        effects = '; '.join(filter(None, [NEW_SITE, effects]))
+    changes = accepts or ends_wait or policies != table.policies
     if changes:
         master.check_writable()
     text = 'after resuming, ' + effects if changes else 'there is nothing to resume'
@@ -48,6 +53,8 @@ def resume(master: MasterWithServing, peer: Peer, packet: ResumePolicies, reques
     ordered(master, peer, '%s', answer.message)
     if accepts:
         master.imports.end_migration()
+    if ends_wait:
+        master.notes.put(EARLIER_BACKUP)
     master.serving.commands.write(peer, request_id, table.with_restore(False, policies), answer)
 
 
