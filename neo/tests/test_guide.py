@@ -24,7 +24,7 @@ def test_the_index_lists_the_guide_in_order() -> None:
 def test_the_guide_sends_the_reader_nowhere_else(name: str) -> None:
     way_out = text(name).partition('\n## Other sites\n')[2]
     outside = [link for link in links(DOCS / name)
-               if link.partition('#')[0] not in ['', *GUIDE]
+               if link.partition('#')[0] not in ['', 'README.md', *GUIDE]
                and '(%s)' % link not in way_out]
     assert outside == []
 

@@ -20,7 +20,7 @@ MANUAL = sorted(DOCS.glob('*.md'))
 MENTION = re.compile(r'(?:"([A-Z][^"]+)" in )?(docs/[\w/-]+\.md)(?:#([\w-]+))?(?:, "([^"]+)")?')
 # A page and a heading of this release, then perhaps a block number or the start of a command.
 REHEARSED = re.compile(r"(?:(?:\.follow|\.paste_block|lab\.manual\.\w+)\([^()]*?|^[A-Z_]+ = )"
-                       r"'(README|[a-z][\w-]*)',\s+(?:before=)?'([A-Z][^']*)'"
+                       r"'(README|[a-z][\w-]*)',\s+(?:before=)?'([A-Z\d][^']*)'"
                        r"(?:,\s+(?:(\d)|'([^']+)'))?", re.M)
 RELEASE = re.compile(r'\b(?:NEO|release|version|since|before|until|in)\s2\.\d\b'
                      r'(?!\.\d|\s(?:m?s|[KMGT]i?B|times|seconds|minutes|hours)\b)', re.I)

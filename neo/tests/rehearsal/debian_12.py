@@ -14,7 +14,7 @@ from .steps import HOSTS, Site
 SUITE, PYTHON_VERSION = 'bookworm', '3.11'
 NEWER_PYTHON = 'UPGRADE', 'Get a newer Python'
 MOVE_OF_ZOPE = 'Move Zope to a newer Python'
-UPGRADE_OF_ZOPE = 'upgrades', 'Upgrade an installation', 1
+UPGRADE_OF_ZOPE = 'upgrades', 'Upgrade the backends', 2
 CHANNELS = '/srv/channels'
 INDEXED = 'name', 'version', 'build', 'build_number', 'depends', 'noarch', 'sha256', 'size'
 # That Python may fail if two threads build syntax trees at once, as for templates (gh-106905).

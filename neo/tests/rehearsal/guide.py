@@ -17,7 +17,6 @@ DRILL = 'backups', 'Verify a backup', 1
 TO_FILESTORAGE = 'advanced-backups', 'Restore into a FileStorage'
 LOST_DIRECTORY = 'emergencies', 'If neo-cluster is lost or stolen'
 LOST_VOLUME = 'emergencies', 'The volume is lost'
-REBUILD = 'lost-machine', 'Rebuild an installation'
 AGREE = {'--in-place': '--in-place -y'}
 LATEST = {' --at ' + EXAMPLE_TIME: ''}
 BLOB_DISK = 'operations', 'Put blobs on another disk'
@@ -143,10 +142,11 @@ def _investigate(site: Site) -> None:
         for command, *_ in lab.manual.blocks(*section):
             if command.startswith('docker exec NEO neoctl'):
                 site.type(command.removeprefix('docker exec NEO ').replace('0xf0d', '0x1'))
-    lab.follow(site.machine, 'investigate', 'Take the past from a backup', 3,
-               {" --at '2026-12-19 22:00 +01:00'": '', 'plone:': 'nobody:'})
-    read = ('import ZODB.FileStorage as module; module.FileStorage("/srv/past/Data.fs",'
-            ' read_only=True, blob_dir="/srv/past/blobs").load(bytes(8))')
+    site.follow('investigate', 'Take the past from a backup', replace=LATEST)
+    site.type(lab.manual.quoted('investigate', 'Take the past from a backup', 'chown ')
+              .replace('plone:', 'nobody:'))
+    read = ('import ZODB.FileStorage as module; module.FileStorage("/srv/backup/past/Data.fs",'
+            ' read_only=True, blob_dir="/srv/backup/past/blobs").load(bytes(8))')
     site.type('runuser -u nobody -- /opt/app/bin/python -c %s' % shlex.quote(read))
 
 
@@ -222,12 +222,14 @@ def _lose_the_machine(site: Site) -> None:
     site.machine = machine = lab.machine('db1', [lab.with_packages('git rsync')])
     machine.run('kill $(cat /run/sshd.pid)')
     lab.follow(machine, 'lost-machine', 'The machine is lost')
-    lab.follow(machine, *REBUILD)
-    lab.follow(machine, *REBUILD, 1)
-    lab.follow(machine, *REBUILD, 2, replace=AGREE)
+    site.follow('lost-machine', '1. Set up the machine', 1)
+    site.follow('lost-machine', '2. Make new secrets', 2)
+    site.follow('lost-machine', '3. Fetch the backup')
+    site.follow('lost-machine', '4. Start the server', 2)
+    site.follow('lost-machine', '5. Restore', replace=AGREE)
     site.type('python3 -m venv --without-pip /opt/app')
-    lab.follow(machine, *REBUILD, 3, replace={'--user plone': '--user root',
-                                              '/srv/plone/.venv': '/opt/app'})
+    site.follow('lost-machine', '6. Start the site',
+                replace={'--user plone': '--user root', '/srv/plone/.venv': '/opt/app'})
     site.expect_data()
     site.type('neoctl resume -y')
     await_backup(machine)

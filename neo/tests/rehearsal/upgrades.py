@@ -49,9 +49,9 @@ def into_servers(lab: Lab) -> None:
         _expect_servers(site, release)
         debian.move_zope(site)
 
-        site.follow('upgrades', 'Downgrade an installation')
+        site.follow('upgrades', 'Downgrade the server')
         _expect_servers(site, PREVIOUS_RELEASE)
-        site.follow('upgrades', 'Upgrade an installation')
+        site.follow('upgrades', 'Upgrade the server', 3)
         _expect_servers(site, release)
         site.on('db1', 'neoctl finalize -y')
         said = site.on('zope', '! neoctl deploy --downgrade')

@@ -16,9 +16,14 @@ from .node import MOUNT_BACKUP, RECORD_EVENTS
 from .site import Site
 
 PAGE = 'lost-machine'
-REBUILD = PAGE, 'Rebuild a site with a container'
-(IMAGE, SWARM_SECRET, COMPOSE_SECRET, FETCH, KEY_FILES, KEY_SECRETS, SWARM_DEPLOY, COMPOSE_DEPLOY,
- RESTORE, RESUME) = range(10)       # its blocks
+IMAGE = PAGE, '1. Set up the machine'
+SECRETS = PAGE, '2. Make new secrets'
+FETCH = PAGE, '3. Fetch the backup'
+DEPLOY = PAGE, '4. Start the server'
+RESTORE = PAGE, '5. Restore'
+RESUME = PAGE, '7. Finish'
+SWARM, COMPOSE = range(2)                       # blocks of SECRETS and of DEPLOY
+COPY, CHOWN, KEY_FILES, KEY_SECRETS = range(4)  # blocks of FETCH
 BUCKET = backups.PAGE, 'Back up into a bucket'
 LAST_MINUTE = 65.0      # seconds: the backup's interval, and the time that it takes to upload
 SAVE_IMAGES = '''[ -e images.tar ] || docker save -o images.tar \
@@ -35,7 +40,8 @@ def from_the_copy(site: Site, traffic: Traffic) -> None:
         _replace_machine(site)
         backups.let_log_in(site)
         expect(site.name in site.run(PAGE, 'The machine is lost'), 'the vault has no copy')
-        site.run(*REBUILD, FETCH)
+        site.run(*FETCH, COPY)
+        site.run(*FETCH, CHOWN)
         _restore(site, traffic, copied_at - restores.LAST_SECONDS)
     backups.install_script(site)
 
@@ -55,9 +61,9 @@ def from_a_bucket(site: Site, traffic: Traffic) -> None:
         with traffic.outage():
             lost_at = time.time()
             _replace_machine(site)
-            site.run(*REBUILD, KEY_FILES)
+            site.run(*FETCH, KEY_FILES)
             if site.is_swarm:
-                site.run(*REBUILD, KEY_SECRETS)
+                site.run(*FETCH, KEY_SECRETS)
             _restore(site, traffic, lost_at - LAST_MINUTE)
         for command in site.lab.manual.block(*backups.VERIFY):
             site.type(command.replace('/srv/backup/STACK', site.neo['environment']['NEO_BACKUP']))
@@ -106,22 +112,22 @@ def _replace_machine(site: Site) -> None:
     site.machine.run(MOUNT_BACKUP + RECORD_EVENTS)
     site.type('docker load --quiet -i images.tar')
     site.type(*[command.replace('-t neo ', '--quiet -t %s ' % site.neo['image'])
-                for command in site.lab.manual.block(*REBUILD, IMAGE)])
-    site.run(*REBUILD, SWARM_SECRET if site.is_swarm else COMPOSE_SECRET)
+                for command in site.lab.manual.block(*IMAGE)])
+    site.run(*SECRETS, SWARM if site.is_swarm else COMPOSE)
 
 
 def _restore(site: Site, traffic: Traffic, safe_until: float) -> None:
-    """Take steps 4 to 6.  Nobody restarts the backends."""
+    """Take steps 4 to 7.  Nobody restarts the backends."""
     manual = site.lab.manual
     with restores.losing_since(site, traffic, safe_until):
-        site.run(*REBUILD, SWARM_DEPLOY if site.is_swarm else COMPOSE_DEPLOY)
+        site.run(*DEPLOY, SWARM if site.is_swarm else COMPOSE)
         wait_until(lambda: site.ask(
             'docker inspect --format {{.State.Health.Status}} NEO | grep -x healthy'))
         site.wait_for_log('backend', 'applications are refused, because this volume is new')
-        dialog = site.converse(*manual.block(*REBUILD, RESTORE))
+        dialog = site.converse(*manual.block(*RESTORE))
         expect('is restored and compared' in dialog, dialog)
         site.wait_until_converged()
-    resume, check = manual.block(*REBUILD, RESUME)
+    resume, check = manual.block(*RESUME)
     site.converse(resume)
     wait_until(lambda: site.type(check))
     site.wait_for_backup(site.last_tid())

@@ -11,9 +11,9 @@ from .site import BACKUP, SERVER, Site
 
 PAGE = 'upgrades'
 BUILD = 'Upgrade'
-UPGRADE = 'Upgrade the container'
+UPGRADE = 'Upgrade the server'
 BACKENDS = 'Upgrade the backends'
-DOWNGRADE = 'Downgrade the container'
+DOWNGRADE = 'Downgrade the server'
 
 
 def upgrade(site: Site, traffic: Traffic) -> None:
@@ -93,7 +93,7 @@ def _server_release(site: Site) -> str:
 def _expect_in_summary(site: Site, text: str) -> None:
     """Leave out the ids of the page's example, since those of the backends differ."""
     text = text.partition(' C1')[0]
-    command, = site.lab.manual.block(PAGE, UPGRADE, 3)
+    command, = site.lab.manual.block(PAGE, UPGRADE, 4)
 
     def check() -> None:
         summary = site.ask(command)
