@@ -42,9 +42,26 @@ class KeyMismatch(CertificateError):
     """The key belongs to another certificate."""
 
 
+# An application may have replaced ssl.SSLContext with a subclass.  That of truststore ignores a
+# pre-shared key, and trusts the system's CAs.
+_Standard: Any = next(base for base in ssl.SSLContext.__mro__ if base.__module__ == 'ssl')
+
+
+class _Context(_Standard):
+    """Python's own context.  Its setters look up ssl.SSLContext, and recurse endlessly if that is
+    replaced, so use the native ones below them."""
+
+    minimum_version = _Standard.__base__.minimum_version
+    maximum_version = _Standard.__base__.maximum_version
+    options = _Standard.__base__.options
+    verify_flags = _Standard.__base__.verify_flags
+    verify_mode = _Standard.__base__.verify_mode
+
+
 def new_context(protocol: Any) -> ssl.SSLContext:
-    context = ssl.SSLContext(protocol)
+    context: ssl.SSLContext = _Context(protocol)
     context.minimum_version = ssl.TLSVersion.TLSv1_3
+    context.maximum_version = ssl.TLSVersion.MAXIMUM_SUPPORTED      # openssl.cnf can lower it
     context.verify_mode = ssl.CERT_REQUIRED
     if protocol == SERVER:
         context.num_tickets = 0         # a ticket would outlive a revoked certificate or secret

@@ -322,3 +322,30 @@ if child:
 def test_with_gevent_and_after_a_fork(patched: str) -> None:
     need_package('gevent')
     subprocess.run([sys.executable, '-c', APPLICATION, patched], cwd=ROOT, check=True, timeout=60)
+
+
+WITH_TRUSTSTORE = '''
+from pip._vendor import truststore
+truststore.inject_into_ssl()
+from neo.runtime.security.psk import Caller, Listener
+from neo.tests.runtime.sessions import talk
+
+assert talk(Caller('node', b'secret'), Listener({'node': [b'secret']}))[1] == b'hello you'
+'''
+ONLY_TLS_1_2 = '''
+openssl_conf = main
+[main]
+ssl_conf = ssl
+[ssl]
+system_default = default
+[default]
+MaxProtocol = TLSv1.2
+'''
+
+
+def test_where_tls_is_customized_for_other_servers(tmp_path: Path) -> None:
+    need_package('pip')
+    (tmp_path / 'openssl.cnf').write_text(ONLY_TLS_1_2)
+    environment = {**os.environ, 'OPENSSL_CONF': str(tmp_path / 'openssl.cnf')}
+    subprocess.run([sys.executable, '-c', WITH_TRUSTSTORE], cwd=ROOT, env=environment, check=True,
+                   timeout=60)
