@@ -13,6 +13,7 @@ from ..table.floor import copies_needed
 from ..table.incomplete import ACCEPT
 from ..table.partition_table import PartitionTable
 from ..table.policies import IN_RESERVE, REBUILD_AFTER, REPLACES
+from ..table.sites import SiteRole, role_of
 from . import problems as kinds
 from .machines import machines
 from .summary import (Data, Security, condition_of_master, drained, filling, floor, has_room,
@@ -61,7 +62,10 @@ def check(description: DescribeCluster.Answer) -> tuple[int, str]:
 def _allows_old_handshake_in_vain(description: DescribeCluster.Answer) -> bool:
     protection, _ = security(description)
     table = description.table
-    return protection is Security.SECRET and table is not None and not is_finalized(table)
+    if protection is not Security.SECRET or table is None or is_finalized(table):
+        return False
+    # A standby does not list the applications that watch it.  The active site warns for both.
+    return role_of(table) is not SiteRole.STANDBY
 
 
 def is_stalled(description: DescribeCluster.Answer) -> bool:

@@ -393,6 +393,8 @@ def security(description: DescribeCluster.Answer) -> tuple[Security | None, str]
     if by_kind.keys() == {Protection.TLS}:
         return Security.TLS, ''
     if by_kind.keys() == {Protection.SECRET}:
+        if not description.protocols:   # the primary has not answered
+            return None, ''
         if any(entry.version == NEO_2_9 for entry in description.protocols):
             return Security.OLD_HANDSHAKE, ''
         return Security.SECRET, ''

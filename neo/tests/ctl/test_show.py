@@ -12,7 +12,7 @@ from neo.commands.summary import summary_lines
 from neo.protocol.cluster_versions import CLUSTER_2_9, FINALIZED
 from neo.protocol.packets import DescribeCluster, Tweak
 from neo.protocol.types import (CellState, ClusterState, Filling, NodeInfo, NodeKind, NodeProtocol,
-                                NodeState, Packing, Protection, Table)
+                                NodeState, Packing, Protection, Table, Upstream)
 from neo.protocol.versions import NEO_2_9, PRESENT, RELEASE_NAMES
 
 from .prepared import printed
@@ -88,7 +88,8 @@ OPEN, TRUSTED, SECRET, ACCEPTS, CONNECTS, TLS = list(Protection)[1:]
 ])
 def test_who_may_connect(master, storage, client, text):
     told = {'M': master, 'S': storage, 'C': client, 'A': client}
-    found = description(nodes=[info._replace(protection=told[info.id[0]]) for info in NODES])
+    found = description(nodes=[info._replace(protection=told[info.id[0]]) for info in NODES],
+                        protocols=(NodeProtocol('M1', PRESENT),))
     assert summary.summary(found)['security'] == text
     assert ('security   %s' % text in summary_lines(found)) == (text is not None)
 
@@ -104,6 +105,19 @@ def test_the_status_warns_of_an_old_handshake_that_nobody_uses(version, protocol
     found.table = found.table._replace(version=version, rows=found.table.rows[:2])
     assert summary.summary(found)['security'].startswith('TLS') == is_encrypted
     assert ('security' in dict(health.problems(found))) == warns
+
+
+def test_no_encryption_is_claimed_while_the_primary_does_not_name_the_releases():
+    found = description(nodes=[info._replace(protection=SECRET) for info in NODES])
+    assert summary.summary(found)['security'] is None
+
+
+def test_a_standby_leaves_that_warning_to_the_site_that_has_the_applications():
+    found = description(nodes=[info._replace(protection=SECRET) for info in NODES],
+                        protocols=(NodeProtocol('M1', PRESENT),))
+    found.table = found.table._replace(version=CLUSTER_2_9, rows=found.table.rows[:2],
+                                       upstream=Upstream('paris', b'p' * 16, b'h' * 16, None, None))
+    assert 'security' not in dict(health.problems(found))
 
 
 def test_nodes():
