@@ -35,6 +35,9 @@ def read(path: str) -> Known:
     else:
         known = _parse(path, [b'' if COMMENT.match(line.decode(errors='replace')) else line
                               for line in lines])
+    if not known and data.strip():
+        raise SecretError('%s: the file contains no secret, only comments. Write `node: ` before a'
+                          ' secret that begins with #' % path)
     if not known:
         raise SecretError('%s: the file contains no secret' % path)
     for secrets in known.values():

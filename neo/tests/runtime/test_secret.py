@@ -32,7 +32,7 @@ def test_a_single_line_keeps_its_role(tmp_path: Path) -> None:
     (' \n', 'the file contains no secret'),
     ('# Put the secret here', 'the file contains no secret'),
     ('#client: of all applications', 'the file contains no secret'),
-    ('# two lines, but\n# only comments', 'the file contains no secret'),
+    ('# two lines, but\n# only comments', 'only comments. Write `node: ` before'),
     ('short', 'needs 16 characters or more'),
     ('client: short', 'needs 16 characters or more'),
     (SECRET + '\nshort', 'needs 16 characters or more'),
