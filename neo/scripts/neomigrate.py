@@ -96,7 +96,7 @@ def parser():
                         ' with --no-history (default: copy nothing)')
     result.add_argument('--future', action='store_true', help='copy transactions that are more than'
                         ' a year ahead of the clock, or have oids above 2^40 (default: refuse'
-                        ' them). With TLS, this requires an operator certificate')
+                        ' them). A client\'s certificate or secret does not allow this')
     result.add_argument('--compress', metavar='HOW', help='compress data in the'
                         ' cluster: yes, no, zlib[=LEVEL] or zstd[=LEVEL] (default: no)')
     add_client_options(result, 'neomigrate')

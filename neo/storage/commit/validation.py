@@ -20,7 +20,9 @@ def not_here(node, row):
 
 
 def too_high(oid, most):
-    return refused('object %#x is above the highest oid that can be stored now, %#x', oid, most)
+    return refused('object %#x is above the highest oid that can be stored now, %#x. An import of'
+                   ' higher oids needs the certificate or secret of an operator or a node',
+                   oid, most)
 
 
 def own(node, peer, ttid):

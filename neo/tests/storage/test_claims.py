@@ -75,7 +75,8 @@ def test_stores_that_are_refused(script, records, checks):
 def test_oids_far_above_all_others_are_refused(script):
     high = MOST_OIDS_AHEAD
     for oid in high + 10, CHUNKS + high + 10, MAX_OID:
-        assert 'can be stored now' in script.a.ask(Store(TTID, [record(oid)], ())).message
+        refusal = script.a.ask(Store(TTID, [record(oid)], ())).message
+        assert 'can be stored now' in refusal and 'secret of an operator' in refusal
     script.a.store(TTID, record(high), record(CHUNKS + high))
     script.m.ask(ReserveOids(1000))         # … however many are in use
     assert script.a.ask(Store(TTID, [record(high + 1)], ())).error == ErrorCode.REFUSED

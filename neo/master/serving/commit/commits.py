@@ -63,8 +63,8 @@ def check_imposed(node: Node, tables: Tables, transactions: Transactions, clock:
     if ahead > MOST_AHEAD and not may_be_ahead:
         raise Refused(ErrorCode.REFUSED, 'transaction %s is more than a year ahead of the clocks'
                       ' of the cluster, and all new ones would be too. To import it anyway:'
-                      ' neomigrate --future, with an operator certificate if the cluster uses'
-                      ' certificates' % tid_text(last))
+                      ' neomigrate --future, with the certificate or secret of an operator or a'
+                      ' node' % tid_text(last))
     # Not for each batch: only when they are much further ahead than what was there.
     if ahead > CLOCK_TOLERANCE and ahead > 2 * clock.ahead(transactions.last):
         node.log('importing transactions that are %.0f s ahead of the clock, up to %s: new tids'
