@@ -9,7 +9,7 @@ from ...configuration.conf_syntax import UsageError
 from ...disk import exists
 from ..bundle import Bundle
 from ..paths import CURRENT, RELEASES
-from ..release import check_step, is_previous, order
+from ..release import are_consecutive, check_step, is_previous, order
 from ..system import call, link, must
 from . import checks, environments
 from .environments import DOWNLOAD_TIMEOUT, Environment, first_error
@@ -61,7 +61,8 @@ class Programs:
         previous = inspect(PREVIOUS)
         if previous and order(previous.version) > order(current.version):
             return current              # this older neoctl has downgraded it before
-        if previous is None:
+        # The link may date from before an upgrade by hand, and so skip a release.
+        if previous is None or not are_consecutive(previous.version, current.version):
             raise UsageError('this machine has kept no release before NEO %s, so there is nothing'
                              ' to downgrade to' % current.version)
         return previous
