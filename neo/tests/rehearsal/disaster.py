@@ -33,11 +33,11 @@ def forwarded_to(lab: Lab, machine: Machine, store: SeaweedFS) -> Iterator[None]
         yield
 
 
-def fill_in_credentials(machine: Machine) -> None:
+def fill_in_credentials(machine: Machine, path: str = CREDENTIALS) -> None:
     values = dict(line.split(' = ') for line in AWS.splitlines()[1:])
-    machine.write(CREDENTIALS, re.sub(
+    machine.write(path, re.sub(
         r'(?m)^(\w+) =$', lambda empty: '%s %s' % (empty[0], values[empty[1]]),
-        machine.path(CREDENTIALS).read_text()), 0o600)
+        machine.path(path).read_text()), 0o600)
 
 
 class Disaster:

@@ -19,6 +19,7 @@ PARTS = {
     'upgrade': 'upgrades:into_servers',
     'upgrade-one': 'upgrades:one_machine',
     'upgrade-daemons': 'upgrades:as_daemons',
+    'upgrade-systemd': 'upgrade_systemd:rehearse',
     'restore': 'story:restore',
     'disaster': 'disaster:disaster',
     'lives': 'lives:rehearse',
@@ -102,7 +103,7 @@ def report(results: dict[str, Result]) -> None:
     substitutions = [line for result in results.values() for line in result.substitutions]
     print('==== substitutions', *dict.fromkeys(substitutions), '==== results', sep='\n')
     for part, result in results.items():
-        print('%-13s %s in %d s' % (part, 'FAILED' if result.error else 'passed', result.seconds))
+        print('%-15s %s in %d s' % (part, 'FAILED' if result.error else 'passed', result.seconds))
         if result.error:
             print(*str(result.error).splitlines()[-5:], sep='\n')
 

@@ -12,6 +12,7 @@ from .cache import Failure
 from .lab import Lab, wait_until
 from .machine import Machine
 from .manual import Manual
+from .systemd_guest import Guest
 from .traffic import Traffic
 
 HOSTS = 'db1', 'db2', 'db3'
@@ -21,7 +22,7 @@ RESTART = 'systemctl restart zope'
 BACKUP = '/srv/backup/main'
 
 
-def await_backup(machine: Machine) -> None:
+def await_backup(machine: Machine | Guest) -> None:
     """Wait until the cluster reports a backup of its present last transaction."""
     def summary() -> Any:
         return json.loads(machine.run('neoctl --json print summary'))

@@ -9,11 +9,21 @@ from .lab import Lab, wait_until
 from .machine import Machine
 from .manual import for_installation
 from .mishaps import expect, neoctl
-from .steps import BACKUP, HOSTS, INSTALLATION, Site, await_backup, open_site
+from .steps import BACKUP, HOSTS, INSTALLATION, RESTART, Site, await_backup, open_site
 
 BEGIN = 'UPGRADE', 'Installations of NEO 2.9'
 DAEMONS = 'UPGRADE', 'Keep the daemons of an installation'
 SERVERS = 'UPGRADE', 'Turn an installation into neoservers'
+FOLLOW_UNDER_SUPERVISOR = *DAEMONS, 0
+FOLLOW_UNDER_SYSTEMD = *DAEMONS, 1
+INSTALL_BESIDE = *DAEMONS, 2
+SWITCH = *DAEMONS, 3
+RENEW = *DAEMONS, 4
+COPY_KEY = *SERVERS, 1
+STOP_UNDER_SUPERVISOR = *SERVERS, 2
+STOP_UNDER_SYSTEMD = *SERVERS, 3
+DEPLOY = *SERVERS, 4
+HAND_OVER = *SERVERS, 5
 AGREE = {'--accept-data': '--accept-data -y'}
 SUMMARY = 'neoctl print summary'
 DATABASE = 'stat -c %i /var/lib/neo/main/storage.sqlite'
@@ -34,19 +44,20 @@ def into_servers(lab: Lab) -> None:
         site.follow(*SERVERS)
         _expect_refusals(site.zope, 'deploy', 'install neo-cluster/application.tar')
 
-        deploy, install = lab.manual.block(*SERVERS, 2)
+        deploy, install = lab.manual.block(*DEPLOY)
         with site.traffic.outage():
             site.on('zope', 'supervisorctl stop zope', lab.manual.quoted(*SERVERS, 'mv -T /etc'))
             for host in HOSTS:
-                lab.follow(lab.machines[host], *SERVERS, 1)
+                lab.follow(lab.machines[host], *STOP_UNDER_SUPERVISOR)
             site.on('zope', deploy)
             debian.keep_old_zope(site, install)
-            lab.follow(lab.machines[HOSTS[0]], *SERVERS, 3, replace=AGREE)
+            lab.follow(lab.machines[HOSTS[0]], *HAND_OVER, replace=AGREE)
             site.on('zope', 'supervisorctl start zope')
         site.traffic.verify()
         expect([site.on(host, DATABASE) for host in HOSTS] == databases, 'a database is new')
         release = site.zope.run('neoctl --version').split()[-1]
         _expect_servers(site, release)
+        site.expect('db1', SUMMARY, r'replicas +2')
         debian.move_zope(site)
 
         site.follow('upgrades', 'Downgrade the server')
@@ -75,10 +86,9 @@ def one_machine(lab: Lab) -> None:
 
     database = site.type(DATABASE)
     lab.follow(machine, *SERVERS, replace={'db1 db2 db3': 'localhost'})
-    lab.follow(machine, *SERVERS, 1)
-    lab.follow(machine, *SERVERS, 2,
-               replace={'--user zope': '--user root', '/opt/zope': '/opt/app'})
-    lab.follow(machine, *SERVERS, 3, replace=AGREE)
+    lab.follow(machine, *STOP_UNDER_SUPERVISOR)
+    lab.follow(machine, *DEPLOY, replace={'--user zope': '--user root', '/opt/zope': '/opt/app'})
+    lab.follow(machine, *HAND_OVER, replace=AGREE)
     site.expect_data()
     expect(site.type(DATABASE) == database, 'the database is new')
     _expect_continued_backup(lab, machine)
@@ -86,31 +96,64 @@ def one_machine(lab: Lab) -> None:
 
 
 def as_daemons(lab: Lab) -> None:
-    """Three machines keep their daemons, and renew a certificate.  No request fails."""
+    """Three machines keep their daemons, go back once, and renew their certificates.  No request
+    fails, except while Zope restarts."""
     with open_site(lab) as site:
         _install_previous_release(site)
         site.follow(*BEGIN)
+        backup_machine = lab.machines[HOSTS[-1]]
+        lab.substitute('the weekly check is run by hand, instead of by cron')
+        backup_machine.run('mkdir -p /etc/cron.d')
+        expect(not lab.paste_block(backup_machine, *FOLLOW_UNDER_SUPERVISOR), 'the block fails')
+        _expect_continued_backup(lab, backup_machine)
+
         lab.substitute('each machine gets a copy of the checkout, because it has no git')
         for host in HOSTS:
-            machine = lab.machines[host]
             site.on('zope', 'scp -qr neo %s:' % host)
-            lab.follow(machine, *DAEMONS)
-            site.expect(host, SUMMARY, 'any 1 machine')
-            lab.follow(machine, *DAEMONS, 1)
-            site.traffic.check()
-        backup_machine = lab.machines[HOSTS[-1]]
-        lab.follow(backup_machine, *DAEMONS, 2)
-        site.traffic.check()
-        _expect_continued_backup(lab, backup_machine)
-        site.on(HOSTS[-1], 'runuser -u $(cut -d " " -f 6- /etc/cron.d/neo | sed "s/ / -- /")')
-        for host in HOSTS:
-            site.expect(host, 'grep "release [0-9]" /var/log/neo/master.log | tail -n 1', ' 3\\.')
+            lab.follow(lab.machines[host], *INSTALL_BESIDE)
+        release = site.zope.run('neoctl --version').split()[-1]
+        _switch_daemons(site, release)
+        _switch_daemons(site, PREVIOUS_RELEASE, going_back(lab))
+        _switch_daemons(site, release)
+        _renew_certificates(site)
+        site.type([lab.manual.quoted(*DAEMONS, '/opt/zope/bin/pip'), RESTART])
 
-        certificate = site.on('db1', 'sha256sum /etc/neo/node.crt')
-        site.follow(*DAEMONS, 3)
-        expect(site.on('db1', 'sha256sum /etc/neo/node.crt') != certificate, 'it was not renewed')
-        site.on('zope', '/opt/zope/bin/pip install --quiet ./neo')
+        site.on('db1', 'neoctl finalize -y')
+        _expect_continued_backup(lab, backup_machine)
+        said = site.on(HOSTS[-1], 'runuser -u neo -- sh -c "$(cut -d " " -f 7- /etc/cron.d/neo)"')
+        expect('equals cluster main' in said, said)
         site.finish()
+
+
+def going_back(lab: Lab) -> dict[str, str]:
+    """Return the change that turns the switch of the daemons into the way back."""
+    return {'ln -sfn /opt/neo-releases/3.0 /opt/neo': lab.manual.quoted(*DAEMONS, 'ln -sfn')}
+
+
+def _switch_daemons(site: Site, release: str, replace: dict[str, str] | None = None) -> None:
+    lab = site.lab
+    for host in HOSTS:
+        site.expect(host, SUMMARY, 'any 1 machine')
+        lab.follow(lab.machines[host], *SWITCH, replace=replace)
+        site.expect(host, 'grep "release [0-9]" /var/log/neo/master.log | tail -n 1',
+                    'release ' + re.escape(release))
+        site.traffic.check()
+    site.on(HOSTS[-1], lab.manual.quoted(*DAEMONS, 'supervisorctl restart'))
+    _expect_continued_backup(lab, lab.machines[HOSTS[-1]])
+
+
+def _renew_certificates(site: Site) -> None:
+    """The later steps show that all holders can still connect."""
+    certificate = site.on('db1', 'sha256sum /etc/neo/node.crt')
+    site.follow(*RENEW)
+    expect(site.on('db1', 'sha256sum /etc/neo/node.crt') != certificate, 'it was not renewed')
+    for start in 'monitor', 'client', 'operator':
+        holder = site.lab.manual.quoted(*DAEMONS, start + ' ')
+        site.on('zope', 'neoctl cert %s --renew --dir neo-cluster/ca' % holder)
+    site.on('zope', 'scp neo-cluster/ca/monitor.* db1:/etc/neo',
+            'cp neo-cluster/ca/application.* /etc/neo/clients/main',
+            'neoctl -f neo-cluster/neoctl.conf print summary')
+    site.on('db1', 'neoctl -f /etc/neo/monitor.conf print summary')
 
 
 def _install_previous_release(site: Site) -> None:
