@@ -60,7 +60,8 @@ def into_servers(lab: Lab) -> None:
         site.expect('db1', SUMMARY, r'replicas +2')
         debian.move_zope(site)
 
-        site.follow('upgrades', 'Downgrade the server')
+        said = lab.follow(site.zope, 'upgrades', 'Downgrade the server')
+        expect(re.search('db1: (OK|WARNING): ', said), 'it has not shown the status')
         _expect_servers(site, PREVIOUS_RELEASE)
         site.follow('upgrades', 'Upgrade the server', 3)
         _expect_servers(site, release)
