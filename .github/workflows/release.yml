@@ -53,6 +53,7 @@ jobs:
           - rehearsal PARTS=upgrade
           - rehearsal PARTS=upgrade-one
           - rehearsal PARTS=upgrade-daemons
+          - rehearsal PARTS=upgrade-systemd
           - rehearsal PARTS=restore
           - rehearsal PARTS=disaster
           - rehearsal PARTS=lives
