@@ -136,9 +136,9 @@ def _turn_into_server(site: Site, release: str) -> None:
     site.paste(*upgrades.HAND_OVER, replace=upgrades.AGREE)
     site.expect_continued_backup(release)
 
-    lab.follow(operator, 'upgrades', 'Downgrade an installation')
+    lab.follow(operator, 'upgrades', 'Downgrade the server')
     site.expect_continued_backup(PREVIOUS_RELEASE)
-    lab.follow(operator, 'upgrades', 'Upgrade an installation')
+    lab.follow(operator, 'upgrades', 'Upgrade the server', 3)
     guest.type('neoctl finalize -y')
     site.reboot()
     site.expect_continued_backup(release)
