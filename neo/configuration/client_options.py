@@ -8,6 +8,7 @@ import os
 import sys
 from argparse import ArgumentParser, Namespace
 from collections.abc import Callable, Iterable
+from pathlib import PurePath
 from typing import Any
 
 from ..cluster.addresses import parse, parse_masters, with_master_port
@@ -52,7 +53,7 @@ def connection_settings(given: Namespace, where: str, own: Layer, *more: str) ->
             if given.section is not None or where not in {*found, *settings}:
                 raise
         found.setdefault('admin', found.get('bind') or Setting(BIND[ADMIN], 'default', ''))
-        _use_own_certificates(file, found)
+        _use_own_credentials(file, found)
         _reach_own_nodes(file, found)
         return _for_callers({key: found[key] for key in keys if key in found})
 
@@ -86,18 +87,25 @@ def _for_callers(layer: Layer) -> Layer:
     return {key: setting for key, setting in layer.items() if key.replace('-', '_') not in unused}
 
 
-def _use_own_certificates(file: str, found: Layer) -> None:
-    """The `neoctl.conf` of `neoctl init` has absolute paths into `ca/`.  Use the `ca/` beside it,
-    so that its directory can be moved or copied."""
+def _use_own_credentials(file: str, found: Layer) -> None:
+    """The `neoctl.conf` of `neoctl init` has absolute paths to the files beside it.  Use those
+    that are beside it now, so that its directory can be moved or copied."""
     directory, name = os.path.split(os.path.realpath(file))
-    if name != 'neoctl.conf' or not os.path.exists(os.path.join(directory, 'cluster.json')):
+    if name != 'neoctl.conf':
         return
-    for key in found.keys() & TLS:
-        written = found[key].text
-        parent, base = os.path.split(written)
-        beside = os.path.join(directory, 'ca', base)
-        is_in_ca = os.path.isabs(written) and os.path.basename(parent) == 'ca'
-        if is_in_ca and (os.path.exists(beside) or not os.path.exists(written)):
+    if os.path.exists(os.path.join(directory, 'neo.env')):
+        _relocate(found, {SECRET}, 'secret', directory)
+    elif os.path.exists(os.path.join(directory, 'cluster.json')):       # written by NEO 2.9
+        _relocate(found, TLS, 'ca/*', directory)
+
+
+def _relocate(found: Layer, keys: Iterable[str], pattern: str, directory: str) -> None:
+    for key in found.keys() & keys:
+        written = PurePath(found[key].text)
+        if not (written.is_absolute() and written.match(pattern)):
+            continue
+        beside = os.path.join(directory, os.path.dirname(pattern), written.name)
+        if os.path.exists(beside) or not os.path.exists(written):
             found[key] = found[key]._replace(text=beside)
 
 

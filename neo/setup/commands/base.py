@@ -23,15 +23,17 @@ def timeout_option() -> Any:
                     help='time limit of each wait for a server (default: an hour)')
 
 
+class RemovedOption(Action):
+    """Its `const` says what replaces it."""
+
+    def __call__(self, parser: ArgumentParser, namespace: Namespace, values: object,
+                 option_string: str | None = None) -> None:
+        parser.exit(2, '%s: %s was removed: %s\n' % (parser.prog, option_string, self.const))
+
+
 def removed_option(flag: str, replacement: str) -> Any:
     """Declare an option of NEO 2.9, which is refused with what replaces it."""
-    class Refusal(Action):
-
-        def __call__(self, parser: ArgumentParser, namespace: Namespace, values: object,
-                     option_string: str | None = None) -> None:
-            parser.exit(2, '%s: %s was removed: %s\n' % (parser.prog, flag, replacement))
-
-    return argument(flag, action=Refusal, nargs='*', help=SUPPRESS)
+    return argument(flag, action=RemovedOption, const=replacement, nargs='*', help=SUPPRESS)
 
 
 class SetupCommand(Command):

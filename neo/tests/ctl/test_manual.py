@@ -11,6 +11,7 @@ from ...configuration.options import ADMIN, BIND
 from ...runtime.ask import TIMEOUT
 from ...scripts import neoctl
 from ...scripts.neoctl_table import TABLE
+from ...setup.commands.base import RemovedOption
 from .parsers import commands
 from .test_show import description
 
@@ -23,7 +24,8 @@ OUTPUT = dict(SECTION.findall((ROOT / 'docs/reference/neoctl-output.md').read_te
 
 
 def options(parser: argparse.ArgumentParser) -> set[str]:
-    return {option for action in parser._actions for option in action.option_strings}
+    return {option for action in parser._actions for option in action.option_strings
+            if not isinstance(action, RemovedOption)}
 
 
 TASKS = {task: tuple(entry.name for entry in entries) for task, entries in TABLE.items()}

@@ -11,7 +11,6 @@ from ...configuration.certificates import init, issue
 from ...configuration.options import ADMIN, UsageError, read
 from ...scripts.daemon import alert_channels
 from ..mail_server import PASSWORD, Mailbox, server
-from ..pages import files
 
 TEXT = 'test: WARNING: S2 is down\n\nNow: S2 is down\nStart Zürich (S2) again.\n'
 # The server cannot see that a connection had TLS from the start, and warns of its own attribute.
@@ -60,17 +59,6 @@ def test_the_message() -> None:
     assert first['From'].startswith('neo@') and first['Date'] and first['Message-ID']
     assert second['From'] == mailbox.envelopes[1].mail_from == 'db@example.com'
     assert second['Message-ID'].endswith('@example.com>')
-
-
-def test_the_settings_of_the_manual(tmp_path: Path) -> None:
-    settings, conf = files('alerts.md')['neo-cluster/settings/neo.conf'], tmp_path / 'neo.conf'
-    with server() as mailbox:
-        conf.write_text(settings.replace('mail.example.com', '127.0.0.1:%d' % mailbox.port))
-        options = configured('-f %s' % conf)
-        assert options.smtp == ('127.0.0.1', mailbox.port)
-        alert_channels.by_mail(options, lambda level, message: pytest.fail(message))(TEXT)
-    assert [it.rcpt_tos for it in mailbox.envelopes] == [['admin@example.com']]
-    assert options.backup_max_age == 26 * 3600
 
 
 def test_refused_recipients_are_named() -> None:

@@ -413,18 +413,6 @@ def test_what_the_manual_shows(capsys: pytest.CaptureFixture[str]) -> None:
         assert pattern(printed).fullmatch(said), said
 
 
-@pytest.mark.parametrize('typed, heading', [('init --renew', 'Renew certificates'),
-                                            ('revoke monitor', 'Revoke a lost or stolen key')])
-def test_the_ca_of_bundles_is_not_copied_by_hand(typed: str, heading: str,
-                                                 capsys: pytest.CaptureFixture[str]) -> None:
-    assert neoctl.main(['init', '127.0.0.1']) == 0
-    capsys.readouterr()
-    cert(typed + ' --dir neo-cluster/ca')
-    printed = capsys.readouterr().out
-    assert '"%s" in docs/security.md' % heading in printed and 'Copy' not in printed
-    assert '\n## %s\n' % heading in text('security.md')
-
-
 def test_json(capsys: pytest.CaptureFixture[str]) -> None:
     cert('init --json')
     assert list(json.loads(capsys.readouterr().out)) == ['message']

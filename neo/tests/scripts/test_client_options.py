@@ -82,5 +82,16 @@ def test_the_directory_of_a_cluster_can_move(tmp_path: Path,
         assert not neoctl.main(['-f', file, '--check-config'])
         for options in (neobackup.parse(['directory', '-f', file])[1],
                         neomigrate.parse(['-s', 'Data.fs', '-f', file])):
-            paths = options.ca, options.cert, options.key
-            assert {Path(path).parent for path in paths} == {tmp_path / 'elsewhere/ca'}
+            assert options.secret_file == str(tmp_path / 'elsewhere/secret')
+
+
+def test_the_directory_of_the_previous_release_can_move(tmp_path: Path) -> None:
+    assert not neoctl.main(['cert', 'init', '--dir', 'elsewhere/ca'])
+    assert not neoctl.main(['cert', 'operator', 'me', '--dir', 'elsewhere/ca'])
+    Path('elsewhere/cluster.json').write_text('{}')
+    Path('elsewhere/neoctl.conf').write_text(
+        '[DEFAULT]\ncluster = main\nmasters = 127.0.0.1:1\n'
+        'ca = /gone/ca/ca.crt\ncert = /gone/ca/me.crt\nkey = /gone/ca/me.key\n')
+    _, options = neobackup.parse(['directory', '-f', 'elsewhere/neoctl.conf'])
+    paths = options.ca, options.cert, options.key
+    assert {Path(path).parent for path in paths} == {tmp_path / 'elsewhere/ca'}
