@@ -31,6 +31,8 @@ aws_secret_access_key =
 """
 NOT_SHARED = ('--backup: each server must be able to write the backup, so it cannot be on %s alone.'
               ' Give s3://BUCKET/PREFIX, or a directory that all machines share')
+IF_SEVERAL_RUN = ('If the site already runs on several machines, follow "Add a machine" in'
+                  ' docs/operations.md instead.')
 
 
 class Options(Protocol):
@@ -74,7 +76,10 @@ def run(options: Options) -> list[str]:
     for former in options.remove, options.rename and 'localhost':
         if former:
             site.bundle_path(directory, _host(former)).unlink(missing_ok=True)
-    return _report(variables, directory)
+    lines = _report(variables, directory)
+    if options.add and len(variables.hosts) > 2:
+        lines.append(IF_SEVERAL_RUN)
+    return lines
 
 
 def _make_private(directory: Path) -> None:
@@ -152,11 +157,14 @@ def _without(hosts: list[str], removed: str) -> list[str]:
 def _host(text: str) -> str:
     if re.fullmatch(r'([^:]+|\[.*\]):\d+', text):
         raise UsageError('%s has a port: give only the host, and use --port' % text)
+    if '@' in text:
+        raise UsageError('%s has a user: give only the host, and set the user in ~/.ssh/config'
+                         % text)
     bare = text.lower().strip('[]')
     try:
         host, _ = parse(advertisable(readable((bare, MASTER_PORT))))
     except ValueError as error:
-        raise UsageError('%r is no name of a machine: %s' % (text, error))
+        raise UsageError('%r is not the name of a machine: %s' % (text, error))
     if host == site.APPLICATION or host.startswith('-'):
         raise UsageError('%s cannot be the name of a machine: use another name, or the IP address'
                          % host)

@@ -71,7 +71,8 @@ def test_each_holder_gets_only_its_own(run: Run) -> None:
     ('db1 db1', 'twice'),
     ('db1 localhost', 'cannot reach localhost'),
     ('db1:10000', 'has a port'),
-    ('0.0.0.0', 'no name of a machine'),
+    ('0.0.0.0', 'not the name of a machine'),
+    ('root@db1', '~/.ssh/config'),
     ('application', 'cannot be the name'),
     ('db1 -c a/b', 'is not a name'),
     ('db1 --backup backup', 'not an absolute path'),
@@ -135,8 +136,8 @@ def test_a_site_grows_and_keeps_its_secrets_and_edits(run: Run) -> None:
     run(*advised(run('init', '--add', 'db2', status=1), '`neoctl init --rename HOST`', HOST='db1'))
     assert 'one backup' in run('init', '--add', 'db2', status=1)
     run(*advised(said, 'add one: `neoctl init --backup PLACE`', PLACE='/srv/backup'))
-    run('init', '--add', 'db2')
-    run('init', '--add', 'db3')
+    assert 'Add a machine' not in run('init', '--add', 'db2')
+    assert 'Add a machine' in run('init', '--add', 'db3')
     run('init', '--remove', 'db2')
 
     assert sorted(path.stem for path in OUT.glob('*.tar')) == ['application', 'db1', 'db3']
