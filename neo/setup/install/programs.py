@@ -86,7 +86,7 @@ class Programs:
     def build(self) -> None:
         """Create the environment.  That changes nothing for a running server."""
         _install_venv_module()
-        _remove_unused()
+        remove_releases(RELEASES, kept=[CURRENT, PREVIOUS, sys.prefix])
         try:
             must(checks.system_python(), '-I', '-m', 'venv', '--clear', self.directory)
             environments.install(self.directory + '/bin/python', self._release, self._extras,
@@ -126,9 +126,9 @@ class Programs:
             Path(PREVIOUS).unlink(missing_ok=True)
 
 
-def _remove_unused() -> None:
-    used = {os.path.realpath(path) for path in (CURRENT, PREVIOUS, sys.prefix)}
-    for path in Path(RELEASES).glob('[0-9]*'):
+def remove_releases(directory: str, kept: list[str]) -> None:
+    used = {os.path.realpath(path) for path in kept}
+    for path in Path(directory).glob('[0-9]*'):
         if os.path.realpath(path) not in used and exists(path / 'pyvenv.cfg'):
             shutil.rmtree(path)
 

@@ -25,7 +25,7 @@ def uninstall(options: Flags, force: bool) -> None:
             _check_unneeded(variables, options, force)
             steps.append(Step('stop neoserver, and remove ' + service.path, service.remove))
     # The programs come last, because this command is one of them.
-    steps += [Step('remove ' + path, partial(_remove, path)) for path in _programs()]
+    steps += removal_of_programs(CURRENT, RELEASES, LINKS)
     take(steps, options.dry_run)
     if not steps:
         print('this machine has no service or programs of NEO')
@@ -43,15 +43,15 @@ def _check_unneeded(variables: Variables, options: Flags, force: bool) -> None:
                          % why)
     if why and not options.dry_run:
         guard(options, variables.cluster, 'the server of %s would be removed, although %s. Its data'
-              ' stays on disk' % (variables.host, why))
+              ' stays on disk' % (variables.host or 'this machine', why))
 
 
 def _why_needed(variables: Variables) -> str | None:
     """The server of a removed machine may be stopped, so ask the admin nodes of all machines."""
-    host, _ = parse(variables.host, 0)
     done = call(CURRENT + '/bin/neoctl', '-f', ETC + '/monitor.conf', '--json', 'print', 'node')
-    if done.returncode:
+    if done.returncode or not variables.host:   # a file that was written by hand may lack it
         return 'the cluster cannot confirm that it no longer needs this machine'
+    host, _ = parse(variables.host, 0)
     # A server starts a dropped node again, which then waits to be added.
     members = [node for node in json.loads(done.stdout) if node['state'] != 'PENDING']
     own = [node['id'] for node in members if node['name'] in (host + '-master', host + '-storage')]
@@ -60,16 +60,16 @@ def _why_needed(variables: Variables) -> str | None:
     return None
 
 
-def _programs() -> list[str]:
+def removal_of_programs(current: str, releases: str, links: str) -> list[Step]:
     paths = []
-    if os.path.islink(CURRENT) or os.path.exists(CURRENT + '/pyvenv.cfg'):
-        paths.append(CURRENT)
-    if os.path.isdir(RELEASES):
-        paths.append(RELEASES)
-    for path in sorted(Path(LINKS).glob('neo*')):
-        if path.is_symlink() and os.readlink(path).startswith((CURRENT + '/', RELEASES + '/')):
+    if os.path.islink(current) or os.path.exists(current + '/pyvenv.cfg'):
+        paths.append(current)
+    if os.path.isdir(releases):
+        paths.append(releases)
+    for path in sorted(Path(links).glob('neo*')):
+        if path.is_symlink() and os.readlink(path).startswith((current + '/', releases + '/')):
             paths.append(str(path))
-    return paths
+    return [Step('remove ' + path, partial(_remove, path)) for path in paths]
 
 
 def _remove(path: str) -> None:

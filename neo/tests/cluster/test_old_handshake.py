@@ -4,6 +4,7 @@ from typing import Any
 
 import pytest
 
+from neo.client.core.sites.choice import Sites
 from neo.cluster.nodes import events
 from neo.cluster.nodes.roles import NODE
 from neo.cluster.table.cluster_version import TOO_OLD
@@ -94,3 +95,14 @@ def test_a_client_and_a_connection_that_is_older_than_the_table(version: int) ->
     assert not talk.closed
     master.says(Ping(), 1)
     assert (master.connection in talk.closed) == (version == FINALIZED)
+
+
+def test_a_client_of_two_sites_excepts_only_masters() -> None:
+    talk = Conversation()
+    storage, = talk.up()
+    talk.changes_table(talk.table.with_version(FINALIZED))
+    talk.client.sites = Sites([('paris', [('paris', 10000)]), ('lyon', [('lyon', 10000)])], False)
+    for peer in talk.master, storage:
+        talk.step(events.Certified(peer.connection, NODE, has_old_handshake=True))
+        peer.says(Ping(), 1)
+    assert talk.closed == [storage.connection]

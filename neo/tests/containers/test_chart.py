@@ -177,5 +177,12 @@ def test_zope_conf_for_plones_chart(tmp_path: Path, monkeypatch: pytest.MonkeyPa
     assert '>%s ' % arguments['secret_file'] in json.loads(values['command'])[-1]
 
 
+def test_the_notes_give_the_backends_only_the_secret_of_a_client() -> None:
+    notes = (CHART / 'templates/NOTES.txt').read_text()
+    volumes, = [line.strip() for line in notes.splitlines() if 'secretName' in line]
+    shown = volumes.replace('{{ .Values.secret }}', 'neo')
+    assert shown == 'volumes: [{name: neo, secret: {secretName: neo-client}}]'
+
+
 def test_an_empty_list_of_variables() -> None:
     assert render(env=None).keys() == render().keys()

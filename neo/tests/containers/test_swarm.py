@@ -51,3 +51,10 @@ def test_applications_get_only_the_secret_of_a_client(tmp_path: Path, page: str,
                                        key=len)
     assert of_applications == {'client': of_nodes['client']}
     assert of_nodes['node'] != of_nodes['client']
+
+
+@pytest.mark.parametrize('name', ['swarm', 'compose'])
+def test_the_backend_mounts_only_the_secret_of_a_client(name: str) -> None:
+    stack = load((ROOT / ('deploy/container/cookieplone-%s.yaml' % name)).read_text())
+    assert stack['services']['backend']['secrets'] == ['neo-client']
+    assert stack['secrets']['neo-client'] != stack['secrets']['neo']

@@ -2,6 +2,7 @@
 import gc
 import hmac
 import os
+import socket
 import ssl
 import subprocess
 import sys
@@ -62,7 +63,8 @@ def test_the_wire_shows_the_role_but_no_secret_and_no_data(tmp_path: Path) -> No
                 wire=wire) == GREETED
     seen = b''.join(wire)
     assert b'client:' in seen
-    for hidden in b'hello', b'of all', psk.key_of('client', b'of all applications'):
+    key = psk.key_of('client', b'of all applications')
+    for hidden in b'hello', b'of all', key[:8], key[:8].hex().encode():
         assert hidden not in seen
 
 
@@ -124,6 +126,12 @@ def test_different_secrets(tmp_path: Path, ours: str, theirs: str) -> None:
 def test_two_secrets_are_valid_during_a_rotation(tmp_path: Path, ours: str) -> None:
     both = 'the one of this year\nthe one of last year'
     assert talk(caller(tmp_path, ours), listener(tmp_path, both)) == GREETED
+
+
+def test_a_caller_uses_the_first_of_two_secrets(tmp_path: Path) -> None:
+    """The second one has not reached all nodes yet."""
+    one = caller(tmp_path, SECRET + '\nthe one of next year')
+    assert talk(one, listener(tmp_path, SECRET)) == GREETED
 
 
 @pytest.mark.parametrize('name', ['ca', 'node'], ids=['self-signed', 'for that name'])
@@ -237,6 +245,27 @@ def test_a_node_does_not_take_a_clients_secret_from_a_listener_of_2_9(tmp_path: 
     assert one.role is None
 
 
+def test_a_recorded_caller_of_2_9_cannot_be_replayed(tmp_path: Path) -> None:
+    first, second = listener(tmp_path, SECRET), listener(tmp_path, SECRET)
+    nonce = os.urandom(NONCE)
+    answer = first.open(HELLO + nonce)[1]
+    recorded = handshake_2_9.Session(KNOWN, 'node', nonce, answer[len(HELLO):]).seal(b'')
+    first.open(recorded)
+    second.open(HELLO + nonce + recorded)
+    assert (first.role, second.role) == ('node', None)
+
+
+def test_the_node_learns_of_a_caller_of_2_9(tmp_path: Path) -> None:
+    other = listener(tmp_path, SECRET)
+    old, _ = greeted_by_2_9(other, 'node')
+    near, far = socket.socketpair()
+    with near, far:
+        connection = tls.Secured(7, near, other)
+        connection.received(old.seal(b''))
+        _, certified = connection.happened(0)[0][0]
+    assert certified.role == 'node' and certified.has_old_handshake
+
+
 def test_a_caller_of_2_9_with_an_unknown_role(tmp_path: Path) -> None:
     other = listener(tmp_path, SECRET)
     greeted_by_2_9(other, 'node')
@@ -331,8 +360,10 @@ from neo.runtime.security.psk import Caller, Listener
 from neo.tests.runtime.sessions import talk
 
 assert talk(Caller('node', b'secret'), Listener({'node': [b'secret']}))[1] == b'hello you'
+# The extension psk_key_exchange_modes offers only the mode with forward secrecy (RFC 8446, 4.2.9).
+assert bytes([0, 45, 0, 2, 1, 1]) in Caller('node', b'secret').seal(b'')
 '''
-ONLY_TLS_1_2 = '''
+WEAK_DEFAULTS = '''
 openssl_conf = main
 [main]
 ssl_conf = ssl
@@ -340,12 +371,13 @@ ssl_conf = ssl
 system_default = default
 [default]
 MaxProtocol = TLSv1.2
+Options = AllowNoDHEKEX
 '''
 
 
 def test_where_tls_is_customized_for_other_servers(tmp_path: Path) -> None:
     need_package('pip')
-    (tmp_path / 'openssl.cnf').write_text(ONLY_TLS_1_2)
+    (tmp_path / 'openssl.cnf').write_text(WEAK_DEFAULTS)
     environment = {**os.environ, 'OPENSSL_CONF': str(tmp_path / 'openssl.cnf')}
     subprocess.run([sys.executable, '-c', WITH_TRUSTSTORE], cwd=ROOT, env=environment, check=True,
                    timeout=60)

@@ -58,11 +58,23 @@ def test_each_holder_gets_only_its_own(run: Run) -> None:
     assert bundle('db2').files['monitor.secret'] == monitor
     application = bundle('application')
     assert application.files['secret'] == client
-    assert node not in application.packed()
+    for line in node, monitor:
+        assert line.split()[-1] not in application.packed()
+    assert node.split()[-1] not in monitor
     ZConfig.loadConfigFile(ZODB.config.getStorageSchema(),
                            io.StringIO(application.files['storage.conf'].decode()))
     public = [path.name for path in (OUT, *OUT.iterdir()) if path.stat().st_mode & 0o077]
     assert public == ['neoctl.conf']
+
+
+def test_during_a_rotation_the_first_secret_is_handed_out(run: Run) -> None:
+    """The servers may not have the second one yet."""
+    run('init', 'db1')
+    before = bundle('application').files['secret']
+    with open(OUT / 'secret', 'a') as file:
+        file.write('client: the one of next year\n')
+    run('init')
+    assert bundle('application').files['secret'] == before
 
 
 @pytest.mark.parametrize('arguments, reason', [

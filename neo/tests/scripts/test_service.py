@@ -57,6 +57,8 @@ def the_life_of_a_server() -> None:
     _switch_a_zope_with_data()
     assert shell('runuser -u nobody -- ' + COUNT) == '1\n'
     shell('runuser -u nobody -g neo -- neoctl -f /etc/neo/monitor.conf print cluster')
+    for path in '/etc/neo/secret', '/etc/neo/clients/main/secret':
+        refused('runuser -u daemon -g neo -- cat ' + path, 'Permission denied')
 
     pid = shell(PID)
     assert 'is up to date' in neoctl(deploy)
@@ -113,6 +115,32 @@ def mistakes_before_the_first_start() -> None:
 
     with socket.create_server(('127.0.0.1', 10010)):
         refused(INSTALL + ' -t 5', 'port 10010 is in use')
+
+
+def a_machine_that_is_in_use() -> None:
+    """No server starts."""
+    shell('neoctl init localhost')
+    shell('mkdir -p /etc/neo/clients/main && touch /etc/neo/installed.json'
+          ' /etc/neo/clients/main/installed.json')
+    for command in (INSTALL, 'neoctl install neo-cluster/application.tar --user nobody',
+                    'neoctl uninstall', 'neoctl restore'):
+        refused(command + ' -n', 'is from an installation of NEO 2.9')
+    shell('mv /etc/neo/installed.json /etc/neo/neo.conf')
+    refused(INSTALL + ' -n', 'describes separate daemons')
+    shell('rm /etc/neo/neo.conf')
+
+    installed = Path('/etc/neo/neo.env')
+    installed.write_text(VARIABLES.read_text() + 'NEO_ADVERTISE=localhost\n')
+    with edited(installed, 'NEO_CLUSTER=main', 'NEO_CLUSTER=shop'):
+        refused(INSTALL + ' -n', 'this machine has the cluster shop')
+    with edited(installed, 'NEO_ADVERTISE=localhost', 'NEO_ADVERTISE=db2'):
+        refused(INSTALL + ' -n', 'this machine is db2')
+
+    # The server is down, so nobody knows whether it has the last copy.
+    Path('/etc/supervisor/conf.d/neoserver.conf').touch()
+    refused('neoctl uninstall -n', 'the cluster cannot confirm')
+    with edited(installed, 'NEO_ADVERTISE=localhost', ''):
+        refused('neoctl uninstall -n', 'the cluster cannot confirm')
 
 
 def mistakes_on_a_running_site() -> None:
@@ -195,6 +223,7 @@ def upgrades_that_fail() -> None:
 @pytest.mark.release
 @pytest.mark.timeout(660)       # beyond the limit of `play`
 @pytest.mark.parametrize('scenario', [the_life_of_a_server, mistakes_before_the_first_start,
-                                      mistakes_on_a_running_site, upgrades_that_fail])
+                                      a_machine_that_is_in_use, mistakes_on_a_running_site,
+                                      upgrades_that_fail])
 def test_on_a_private_machine(scenario: Callable[[], None], tmp_path: Path) -> None:
     play(scenario, tmp_path)

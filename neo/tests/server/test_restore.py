@@ -1,5 +1,6 @@
 """A restore onto new files: what it checks before they move, and what a waiting question allows.
 Most tests run the restore in this process, so that they can act while it asks."""
+import json
 import os
 import re
 import subprocess
@@ -254,16 +255,19 @@ def test_no_files_move_under_an_application_that_has_returned(server: Server) ->
     assert 'applications are connected' in said and not kept(server)
 
 
-def test_no_files_move_once_another_server_writes_the_backup(server: Server, backup: Path,
-                                                             new_server: NewServer) -> None:
+@pytest.mark.parametrize('is_damaged', [False, True])
+def test_nothing_changes_once_another_server_writes_the_backup(
+        server: Server, backup: Path, new_server: NewServer, is_damaged: bool) -> None:
     production = new_server('production', BACKUP=backup)
     stopped_site(production)
     make_silent(backup)
     server.start().wait_log('RUNNING')
-    Volume(str(server.directory)).note_damage()
+    if is_damaged:
+        Volume(str(server.directory)).note_damage()
     said = restore(server, status=1,
                    meanwhile=lambda: production.start().wait_log('following cluster'))
     assert 'another server is still writing' in said and not kept(server)
+    assert not int(json.loads(server.ctl('--json', 'print', 'ids'))['last_tid'] or '0', 16)
 
 
 # -- an emptied volume ----------------------------------------------------------------------------

@@ -133,9 +133,9 @@ class Relay:
 
 
 @contextmanager
-def relayed(link: Any, target: str | None = None) -> Iterator[Relay]:
+def relayed(link: Any, target: str | None = None, kind: type[Relay] = Relay) -> Iterator[Relay]:
     """Route the read connections of this Link, of which there are none yet, through a Relay."""
-    relay = Relay(target or link.readers)
+    relay = kind(target or link.readers)
     link.readers = relay.name
     thread = threading.Thread(target=relay.serve)
     thread.start()

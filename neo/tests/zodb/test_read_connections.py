@@ -1,6 +1,7 @@
 """The client's read connections, with real storages: what they answer and cost, and who shares
 them.  Faults are in test_read_connection_faults.py."""
 import os
+import select
 import socket
 import sys
 import warnings
@@ -17,6 +18,8 @@ from ZODB.utils import p64, z64
 from ...client.load.loads import LoadObject
 from ...protocol import limits
 from ...protocol.packets import LeaveTrail, ReadSnapshot
+from ...protocol.versions import HELLO
+from ...runtime.security import greeting, handshake_2_9
 from ...scripts import neoctl
 from ..alarms import before_line
 from ..counting import calls_of
@@ -24,9 +27,10 @@ from ..daemons import Cluster, wait_for
 from ..forks import fork
 from ..garbage import collect_garbage
 from .calls import commit, held_up, in_child, result, soon, switching_often
-from .reading import Asker, data_of, fill, reader_of, relayed, sockets
+from .reading import Asker, Relay, data_of, fill, reader_of, relayed, sockets
 
 LARGE = 1000                    # an oid
+SECRET = b'sixteen characters'
 
 
 @pytest.fixture(scope='module')
@@ -111,6 +115,42 @@ def test_the_readers_of_another_storage_are_not_used(asker: Asker, caplog: Any) 
         assert not asker.reads()
         wait_for(lambda: 'another node answers' in caplog.text, 'the client logs the reason')
         assert not asker.readers.serves(asker.peer())
+
+
+class RelayOf29(Relay):
+    """It has the secret, and answers the client with the handshake that does not encrypt."""
+
+    def _relay(self, client: socket.socket) -> None:
+        known, nonce = {'node': [SECRET]}, os.urandom(greeting.NONCE)
+        theirs = client.recv(greeting.GREETING, socket.MSG_WAITALL).removeprefix(HELLO)
+        client.sendall(HELLO + nonce)
+        with socket.socket(socket.AF_UNIX) as reader:
+            reader.connect('\0' + self._target)
+            sessions: dict[socket.socket, Any] = {
+                client: handshake_2_9.Session(known, None, nonce, theirs),
+                reader: greeting.Session(known, 'node')}
+            while not self.stopped.is_set():
+                for source in select.select([client, reader], [], [], 0.01)[0]:
+                    data = source.recv(4096)
+                    if not data:
+                        return
+                    opened, reply = sessions[source].open(data)
+                    source.sendall(reply)
+                    sink = reader if source is client else client
+                    sink.sendall(sessions[sink].seal(opened))
+
+
+@pytest.mark.release
+def test_a_read_connection_is_encrypted_if_the_ordinary_one_is(tmp_path: Path, caplog: Any) -> None:
+    (tmp_path / 'secret').write_bytes(SECRET)
+    files = {'secret_file': str(tmp_path / 'secret')}
+    with Cluster(tls=files) as cluster:
+        fill(cluster.client(**files))
+        reader_of(cluster.storages[0])
+        asker = Asker(cluster.client(**files))
+        with relayed(asker.peer().data, kind=RelayOf29):
+            assert not asker.reads()
+            wait_for(lambda: 'NEO 2.9 answers' in caplog.text, 'the client logs the reason')
 
 
 # -- costs ----------------------------------------------------------------------------------------
