@@ -18,6 +18,9 @@ from ..protocol.packets import SetDeletion
 from ..protocol.types import NO_POLICIES, BlobSettings
 from .recovery import NO_CLUSTER
 
+IF_LOST = ('If that store is lost, choose another with `neoctl set blob-store URL`. Then repeat'
+           ' this command')
+
 
 def settings_in(directory: Directory, branch: Branch) -> BlobSettings:
     # All points have the latest policies, and this one needs no file that may be damaged.
@@ -38,8 +41,15 @@ def check_writable(blobs: BlobSettings) -> None:
             with suppress(NEOStorageError):
                 client.delete([key])
     except NEOStorageError as error:
-        raise UsageError('this machine cannot write blobs to %s: %s'
-                         % (location_of(bucket), reason(error)))
+        raise UsageError('this machine cannot write blobs to %s: %s. %s'
+                         % (location_of(bucket), reason(error), IF_LOST))
+
+
+def keep_grace(admin: Connection, own: BlobSettings, lost: BlobSettings,
+               inform: Callable[[str], None]) -> None:
+    """A new cluster that was given another store must not delete sooner than the lost one did."""
+    if own.grace == NO_POLICIES.blobs.grace and lost.grace > own.grace:
+        inform(admin.ask(SetDeletion(lost.grace, None, None)).message)
 
 
 def take_over(admin: Connection, blobs: BlobSettings, inform: Callable[[str], None]) -> None:
@@ -55,6 +65,4 @@ def take_over(admin: Connection, blobs: BlobSettings, inform: Callable[[str], No
     try:
         inform(str(command.run()))
     except NO_CLUSTER as error:
-        raise UsageError('the blobs belong in %s: %s. If that store is lost, choose another'
-                         ' with `neoctl set blob-store URL`. Then repeat this command'
-                         % (location_of(bucket), error))
+        raise UsageError('the blobs belong in %s: %s. %s' % (location_of(bucket), error, IF_LOST))

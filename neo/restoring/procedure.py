@@ -9,6 +9,8 @@ from dataclasses import dataclass
 from enum import Enum, auto
 from typing import NamedTuple
 
+from ..backup.store.errors import BackupError, Damaged, DamagedContent
+from ..cluster.ids import tid_text
 from ..configuration.conf_syntax import UsageError
 from ..copying.backup.source import BackupSource
 from ..copying.endpoints import Destination
@@ -25,6 +27,16 @@ class Unchanged(UsageError):
         super().__init__('. '.join(filter(None, [why, 'Nothing was changed', advice])))
         self.why = why
         self.advice = advice or 'Repeat this command'
+
+
+def not_restorable(point: Point, error: BackupError, copier: Copier) -> Unchanged:
+    """Return the refusal of a point whose verification has failed."""
+    advice = '--dry-run lists the points in time'
+    # A listing does not read the files of transactions, so it would not show their damage.
+    if isinstance(error, Damaged) and not isinstance(error, DamagedContent):
+        advice, _ = copier.adviser.latest_intact(point.backup.location)
+    return Unchanged('the state at %s cannot be restored: %s' % (tid_text(point.tid), error),
+                     advice)
 
 
 class Method(Enum):

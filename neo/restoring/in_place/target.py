@@ -24,7 +24,7 @@ from ...protocol.types import BackupPoint, BlobSettings
 from .. import blob_prefix, room
 from ..catalog import Point, title
 from ..copier import Copier
-from ..procedure import Method, Plan, Unchanged, Undoing
+from ..procedure import Method, Plan, Unchanged, Undoing, not_restorable
 from ..targets import ClusterTarget
 from . import cluster_checks
 from .cluster import ReplacedCluster
@@ -87,8 +87,13 @@ class InPlaceTarget(ClusterTarget):
         self._cluster.truncate(note, plan.kept, appends=plan.method is Method.APPEND)
 
     def destination(self, source: BackupSource) -> Destination:
-        if not cluster_checks.active_table(self._description).policies.blobs.buckets:
-            blob_prefix.take_over(self._admin, self._blobs(source), self.copier.console.inform)
+        inform = self.copier.console.inform
+        own = cluster_checks.active_table(self._description).policies.blobs
+        if not own.buckets:
+            blob_prefix.take_over(self._admin, self._blobs(source), inform)
+        elif source.branch.files[0].cluster_id != self._cluster.state.cluster_id:
+            lost = blob_prefix.settings_in(source.directory, source.branch)
+            blob_prefix.keep_grace(self._admin, own, lost, inform)
         return super().destination(source)
 
     def result_without_copy(self, plan: Plan) -> str:
@@ -134,8 +139,7 @@ class InPlaceTarget(ClusterTarget):
             source.accept_losses(point.branch.losses(point.tid))
             method, size = self._method_that_fits(point, kept, verification, blobs, risks)
         except BackupError as error:
-            raise Unchanged('the state at %s cannot be restored: %s' % (tid_text(point.tid), error),
-                            '--dry-run lists the points in time') from error
+            raise not_restorable(point, error, self.copier) from error
 
         if gap := source.gap():
             risks.append('%s, so applications cannot connect afterwards. %s'

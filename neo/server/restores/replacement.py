@@ -5,12 +5,11 @@ from typing import NamedTuple
 
 from ...backup.location import InDirectory, Location
 from ...backup.store.errors import BackupError
-from ...cluster.ids import tid_text
 from ...cluster.table.incomplete import ACCEPT
 from ...restoring import blob_prefix, room
 from ...restoring.catalog import Point, title
 from ...restoring.copier import Copier
-from ...restoring.procedure import Unchanged
+from ...restoring.procedure import Unchanged, not_restorable
 from ...restoring.resolve import Request
 from ..volume import Volume
 from .all_volumes import AllVolumes
@@ -47,8 +46,7 @@ class Planner:
             if not found.is_possible:
                 raise self._no_room(point, findings, found)
         except BackupError as error:
-            raise Unchanged('the state at %s cannot be restored: %s' % (tid_text(point.tid), error),
-                            '--dry-run lists the points in time') from error
+            raise not_restorable(point, error, self._copier) from error
         risks = list(source.left_behind())
         if gap := source.gap():
             risks.append('%s, so applications cannot connect afterwards. %s'

@@ -76,7 +76,7 @@ def test_a_damaged_file_of_transactions(machines: Machines, deletes: bool) -> No
     machines.damage(r'/0001-.*\.neobackup$', deletes)
     machines.replace()
     said = machines.restore_in_place(status=1)
-    assert '--list' not in said
+    assert '--list' not in said and not machines.contents()
     point, = re.findall(r'--at (0x\w+)', said)
     machines.restore_in_place('--at', point)
     assert machines.contents()[0][1] == b'intact'
@@ -109,6 +109,24 @@ def test_a_damaged_blob_and_a_closed_account(machines: Machines) -> None:
         refusal = machines.restore_in_place(status=1)
         advice, = re.findall(r'add (--lost-blobs --lost-store \S*\w)', refusal)
         assert 'lost: blob 0x1' in machines.restore_in_place(*advice.split())
+
+
+@pytest.mark.release
+def test_the_store_of_the_blobs_is_lost_too(machines: Machines) -> None:
+    with FaultyStore(server().endpoint) as lost:
+        machines.keep_blobs_in(url_of(new_prefix()), lost.endpoint)
+        assert not machines.cluster.ctl('set', 'blob-grace', '30d')[1]
+        machines.application().commit({0: b'root 1'}, {1: b'a blob' * 100_000})
+        expected = machines.contents()
+        machines.back_up()
+        lost.inject(denied)
+        machines.replace()
+        words = advised(machines.restore_in_place(status=1),
+                        'choose another with `neoctl set blob-store URL`', URL=url_of(new_prefix()))
+        assert not neoctl.main(['-f', str(machines.conf), *words, '--endpoint', server().endpoint])
+        machines.restore_in_place()
+    assert machines.contents() == expected
+    assert '30 d' in machines.cluster.ctl('print', 'blobs')[0]
 
 
 @pytest.mark.release
