@@ -28,7 +28,7 @@ def test_a_single_line_keeps_its_role(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize('text, said', [
-    ('', 'the file contains no secret'),
+    ('', 'the file contains no secret$'),
     (' \n', 'the file contains no secret'),
     ('# Put the secret here', 'the file contains no secret'),
     ('#client: of all applications', 'the file contains no secret'),
