@@ -55,8 +55,9 @@ class Supervisor:
         self._children = Children(mains, log)
         self._began = self._now
         self._neoctl = 'neoctl'
-        is_default = control.directory_of(None) == os.path.realpath(settings.directory)
-        if not (is_default and control.is_container()):
+        # Only in a container does the operator's shell have the server's variables.
+        found = control.directory_of(None if control.is_container() else control.CTL_FILE)
+        if found != os.path.realpath(settings.directory):
             self._neoctl += ' -f ' + shlex.quote(str(volume.path / control.CONF))
         self._listener = Listener(settings.directory)
         self._admission = Admission(settings, volume, self._now)

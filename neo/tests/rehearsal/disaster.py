@@ -104,7 +104,7 @@ class Disaster:
         expect(backup, 'the bucket has no backup')
         deploy, restore = self._lab.manual.block(*RESTORE)
         said = site.on('zope', deploy)
-        expect('applications are refused' in said, said)
+        expect('applications are refused' in said and '`neoctl restore --in-place`' in said, said)
         expect(not self._objects('2-'), 'the empty cluster has begun a backup')
         expect('restored and compared' in site.on('zope', restore + ' -y'), 'it was not restored')
         site.on('zope', self._lab.manual.block(*INSTALLATION, 1)[0], 'supervisorctl update')
