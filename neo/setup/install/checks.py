@@ -129,6 +129,11 @@ def check_unused(directory: str, *own_files: str) -> None:
                          ' another directory' % (directory, names[0]))
 
 
+def check_replaceable(link: str) -> None:
+    if os.path.lexists(link) and not os.path.islink(link):
+        raise UsageError('%s must become a link to the settings of the server: move it away' % link)
+
+
 def _existing_parent(path: str) -> str:
     while not os.path.lexists(path):
         path = os.path.dirname(path)

@@ -99,6 +99,7 @@ class Machine:
             self._check_same_site(self._installed)
         self._check_secrets()
         self._check_directories()
+        checks.check_replaceable(os.path.join(ETC, NEOCTL_CONF))
         self._service = own_service()
         self._programs = Programs(bundle, request.downgrade, self._installed is not None)
         self._programs.check_downgrade(os.path.join(self._variables.directory, STATE))

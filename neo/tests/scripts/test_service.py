@@ -109,6 +109,10 @@ def mistakes_before_the_first_start() -> None:
     refused(INSTALL + ' -n', 'has another key')
     shell('rm /etc/neo/backup.key neo-cluster/backup.key')
 
+    shell('cp neo-cluster/neoctl.conf /etc/neo')
+    refused(INSTALL + ' -n', 'must become a link')
+    shell('rm /etc/neo/neoctl.conf')
+
     shell('printf "127.0.0.1 localhost db1\\nfd00::2 db2\\n" > /etc/hosts')
     shell('neoctl init db1 db2 --backup /opt/shared --dir ipv6')
     refused('neoctl install -n ipv6/db1.tar', 'db2 has only IPv6')
