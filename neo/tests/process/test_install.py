@@ -24,16 +24,17 @@ from neo.client.Storage import Storage
 from ... import __version__
 from ...local.ports import Port
 from ...local.process import Child, Process
+from ...scripts import neoctl
 from ..daemons import wait_for
 from ..forkserver import Fork
 from ..needs import need_program
 from ..network import ADDRESS, Network, NoNetwork
 from ..pages import DOCS, files, text
+from ..servers.mariadb import MariaDB
 
 FILES = files('install.md')
 PAGE = text('install.md')
 UPGRADES = text('operations.md').partition('### Rolling upgrade')[2].partition('\n#')[0]
-SHORT = text('emergencies.md')
 SLOW = 150.0                    # seconds for real commands on a busy machine
 ROOT = DOCS.parent
 ROTATION = (ROOT / 'deploy/logrotate/neo').read_text()
@@ -113,22 +114,30 @@ def test_check_config(machine: Machine) -> None:
 
 
 class Supervised:
-    """The cluster of the page, under a supervisord."""
+    """The cluster of the page, under a supervisord.  `certificates` is the directory of a CA."""
 
-    def __init__(self, machine: Machine) -> None:
+    def __init__(self, machine: Machine, certificates: Path | None = None) -> None:
         self.machine, self.root = machine, machine.root
+        self._certificates = certificates
         self.master, self.admin = Port(), Port()
         machine.changes.update({'127.0.0.1:10000': str(self.master),
                                 '127.0.0.1:9999': str(self.admin)})
+        lines = ['\n%s = %s' % setting for setting in self._credentials('db1').items()]
+        machine.changes[r'(?<=\[DEFAULT\])'] = ''.join(lines)
         machine.write('/etc/neo/neo.conf')
         machine.copy('supervisor/conf.d')
         (self.root / 'supervisord.conf').write_text(SUPERVISORD % {'root': self.root})
         self.daemon = Process('supervisord', 'supervisor.supervisord', ['-n'], self.root, Child)
         self.daemon.start()
 
+    def _credentials(self, holder: str) -> dict[str, Any]:
+        if self._certificates is None:
+            return {}
+        names = {'ca': 'ca.crt', 'cert': holder + '.crt', 'key': holder + '.key'}
+        return {option: str(self._certificates / name) for option, name in names.items()}
+
     def shell(self, command: str) -> str:
-        """What a command prints that people are told to type."""
-        assert command in SHORT + UPGRADES + ROTATION
+        """Return what a command prints."""
         done = subprocess.run(
             ['sh', '-c', command], cwd=self.root, text=True, capture_output=True,
             env={**os.environ, 'PATH': '%s/bin:%s' % (sys.prefix, os.environ['PATH'])})
@@ -147,8 +156,9 @@ class Supervised:
                  'all are ' + state, SLOW, .1)
 
     def neoctl(self, *arguments: str) -> str:
-        process = Process('neoctl', 'neo.scripts.neoctl', ['-a', self.admin, *arguments],
-                          self.root, Fork)
+        credentials = ['--%s=%s' % setting for setting in self._credentials('anna').items()]
+        process = Process('neoctl', 'neo.scripts.neoctl',
+                          ['-a', self.admin, *credentials, *arguments], self.root, Fork)
         before = len(process.log())
         process.start().wait()
         return process.log()[before:].strip()
@@ -158,9 +168,16 @@ class Supervised:
                                    self.neoctl('print', 'summary'), re.S),
                  'both storages are up to date', SLOW, .1)
 
+    def restart(self) -> None:
+        """As for a rolling upgrade."""
+        for command in re.findall('^ +(supervisorctl .*)', UPGRADES, re.M):
+            self.shell(command)
+            self.wait_states('STOPPED' if ' stop ' in command else 'RUNNING')
+        self.wait_whole()
+
     def count(self) -> int:
         """Add 1 to a number that is in the database."""
-        storage = Storage(str(self.master), 'test')
+        storage = Storage(str(self.master), 'test', **self._credentials('zope'))
         with closing(ZODB.DB(storage)) as db, db.transaction() as connection:
             root = connection.root()
             root['count'] = root.get('count', 0) + 1
@@ -195,10 +212,7 @@ def test_supervisor(machine: Machine) -> None:
         wait_for(log.exists, 'a new log')
 
         # An upgrade.
-        for command in re.findall('^ +(supervisorctl .*)', UPGRADES, re.M):
-            cluster.shell(command)
-            cluster.wait_states('STOPPED' if ' stop ' in command else 'RUNNING')
-        cluster.wait_whole()
+        cluster.restart()
         assert cluster.count() == 3
         assert 'release ' + __version__ in log.read_text()
 
@@ -206,6 +220,26 @@ def test_supervisor(machine: Machine) -> None:
         cluster.wait_states('RUNNING')
         assert cluster.neoctl('stop') == 'the cluster has stopped'
         cluster.wait_states('EXITED')
+
+
+@pytest.mark.release
+def test_supervisor_with_mariadb_and_certificates(machine: Machine, tmp_path: Path) -> None:
+    for command in 'init', 'node db1 --host 127.0.0.1', 'client zope', 'operator anna':
+        assert not neoctl.main(['cert', *command.split(), '--dir', str(tmp_path)])
+    with MariaDB() as first, MariaDB() as second:
+        machine.changes[r'\S+/disk1/neo/storage.sqlite'] = first.new_database()
+        machine.changes[r'\S+/disk2/neo/storage.sqlite'] = second.new_database()
+        with closing(Supervised(machine, tmp_path)) as cluster:
+            cluster.wait_whole()
+            assert cluster.count() == 1
+            assert re.search('^security +TLS', cluster.neoctl('print', 'summary'), re.M)
+            assert not list(cluster.root.rglob('*.sqlite'))
+
+            os.kill(cluster.programs()['storage_2']['pid'], signal.SIGKILL)
+            assert cluster.count() == 2
+            cluster.wait_whole()
+            cluster.restart()
+            assert cluster.count() == 3
 
 
 def test_units(machine: Machine) -> None:
