@@ -133,7 +133,7 @@ class CertRevoke(CertCommand):
 
     def act(self, now: datetime) -> Output:
         from ..configuration.certificates import revoke
-        return revoke(self.directory, self.holder, now, is_stolen=True)
+        return revoke(self.directory, self.holder, now)
 
 
 class CertList(CertCommand):

@@ -108,21 +108,21 @@ def init(directory: Path, days: int, renew: bool, now: datetime) -> str:
     made = signed(subject, key, subject, key, now, now + timedelta(days), [
         (x509.BasicConstraints(ca=True, path_length=0), True),
         (usage(key_cert_sign=True, crl_sign=True), True)])
-    data = with_list(Authority(made, key), revoked(certificate) if renew else {}, now)
+    data = with_list(Authority(made, key), revoked(certificate) if renew else set(), now)
     save({certificate: data} if renew else {private: secret(key), certificate: data}, renew)
     return 'created %s, valid until %s. %s' % (
         certificate, date(made), how_to_distribute(certificate) if renew else
         'All nodes and clients need it. Keep %s secret: it signs certificates' % private)
 
 
-def with_list(signer: Authority, serials: dict[int, bool], now: datetime) -> tuple[bytes, int]:
+def with_list(signer: Authority, serials: set[int], now: datetime) -> tuple[bytes, int]:
     """Return the contents of ca.crt.  It always has a revocation list: while one CA replaces
     another, nodes trust both, and OpenSSL requires a list for each."""
     data, mode = pem(signer.certificate)
     return data + signed_list(signer.certificate, signer.key, serials, now), mode
 
 
-def revoke(directory: Path, name: str, now: datetime, is_stolen: bool = False) -> str:
+def revoke(directory: Path, name: str, now: datetime) -> str:
     """Revoke all certificates of this name, for nodes and clients that have the new ca.crt."""
     signer, (path, _) = authority(directory, now), files(directory, CA)
     try:
@@ -134,10 +134,7 @@ def revoke(directory: Path, name: str, now: datetime, is_stolen: bool = False) -
     serials = {issued.serial_number
                for issued in (certificate, *replaced_certificates(directory, now))
                if common_name(issued) == common_name(certificate)}
-    entries = revoked(path)
-    for serial in serials:
-        entries[serial] = is_stolen or entries.get(serial, False)
-    save({path: with_list(signer, entries, now)}, True)
+    save({path: with_list(signer, revoked(path) | serials, now)}, True)
     return '%s revoked. %s' % (
         'the certificate of %s is' % name if len(serials) == 1 else
         '%d certificates of %s are' % (len(serials), name),
@@ -290,7 +287,7 @@ def listed(directory: Path, now: datetime) -> list[Entry]:
     try:
         signer, gone = read_certificate(files(directory, CA)[0]), revoked(files(directory, CA)[0])
     except (FileNotFoundError, UsageError):
-        signer, gone = None, {}
+        signer, gone = None, set()
     return [entry(directory, name, signer, gone, now)
             for name in sorted(names, key=lambda name: (name != CA, name))]
 
@@ -436,15 +433,15 @@ def like(path: Path, descriptor: int, mode: int) -> None:
     os.fchmod(descriptor, S_IMODE(previous.st_mode) & (0o640 if mode == PRIVATE else 0o666))
 
 
-def revoked(path: Path) -> dict[int, bool]:
-    """Return the serial numbers that this ca.crt revokes, and whether each key was stolen."""
-    return {entry.serial_number: bool(entry.extensions)
+def revoked(path: Path) -> set[int]:
+    """Return the serial numbers that this ca.crt revokes."""
+    return {entry.serial_number
             for text in LIST.findall(_read_pem(path))
             for entry in x509.load_pem_x509_crl(text)}
 
 
 def signed_list(certificate: x509.Certificate, key: ec.EllipticCurvePrivateKey,
-                serials: dict[int, bool], now: datetime) -> bytes:
+                serials: set[int], now: datetime) -> bytes:
     """Return a CRL to append to the CA certificate, valid for as long as that certificate."""
     builder = x509.CertificateRevocationListBuilder(
         issuer_name=certificate.subject, last_update=certificate.not_valid_before_utc,
@@ -453,7 +450,5 @@ def signed_list(certificate: x509.Certificate, key: ec.EllipticCurvePrivateKey,
         x509.AuthorityKeyIdentifier.from_issuer_public_key(key.public_key()), False)
     for number in sorted(serials):
         entry = x509.RevokedCertificateBuilder(number, now.astimezone(timezone.utc))
-        if serials[number]:
-            entry = entry.add_extension(x509.CRLReason(x509.ReasonFlags.key_compromise), False)
         builder = builder.add_revoked_certificate(entry.build())
     return builder.sign(key, hashes.SHA256()).public_bytes(Encoding.PEM)

@@ -46,6 +46,7 @@ def connection_settings(given: Namespace, where: str, own: Layer, *more: str) ->
     keys = ['cluster', where, *CREDENTIALS, 'tls', *['advertise'] * (where == 'admin'), *more]
 
     def read(file: str) -> Layer:
+        _check_volume(file)
         try:
             _, found = sources.file(file, given.section, 'admin', settings, KEYS, KEYS)
         except OtherHosts:              # this machine runs no admin node
@@ -76,6 +77,15 @@ def connection_settings(given: Namespace, where: str, own: Layer, *more: str) ->
     elif given.file is None and given.section is not None and where == 'masters':
         raise UsageError('--section needs a configuration file: specify it with -f')
     return settings
+
+
+def _check_volume(file: str) -> None:
+    """In an installation, the default file is a link to one that the server writes."""
+    directory = control.directory_of(file)
+    if directory and os.path.islink(file) and not os.path.exists(file):
+        raise UsageError("%s has none of the server's files. Check that its disk is mounted, and"
+                         ' that the server runs. Otherwise see "The volume is lost" in'
+                         ' docs/emergencies.md' % directory)
 
 
 def _for_callers(layer: Layer) -> Layer:

@@ -20,7 +20,6 @@ from ...protocol.types import Trust
 PEM = re.compile(rb'-----BEGIN ((?:TRUSTED |X509 )?CERTIFICATE|X509 CRL)-----(.*?)-----END ', re.S)
 INTEGER, UTC_TIME, GENERALIZED_TIME, VERSION = 0x02, 0x17, 0x18, 0xa0      # DER tags
 SEQUENCE = 0x30
-KEY_COMPROMISE = bytes.fromhex('0603551d1504030a0101')  # DER: that reason for a revocation
 COMMON_NAME, UNIT = b'\x55\x04\x03', b'\x55\x04\x0b'    # OIDs 2.5.4.3 and 2.5.4.11
 
 
@@ -31,7 +30,7 @@ class Validity(NamedTuple):
     end: int
     issuer: bytes = b''         # DER, of a certificate
     id: bytes = b''             # of a certificate: a digest of its issuer and serial number
-    revoked: dict[bytes, bool] = {}     # of a list: certificate id -> whether its key was stolen
+    revoked: tuple[bytes, ...] = ()     # of a list: the ids of its certificates
 
     def is_due(self, now: float) -> bool:
         return certificate_expiry.is_due(self.start, self.end, now)
@@ -117,11 +116,11 @@ def _of_list(fields: list[tuple[int, bytes]]) -> Iterator[Validity]:
     end = certificate_expiry.LAST_DATE
     if rest and rest[0][0] in (UTC_TIME, GENERALIZED_TIME):
         end = _seconds(*rest[0])
-    revoked = {}
+    revoked = []
     for _, entry in _elements(dict(rest).get(SEQUENCE, b'')):
         _, serial = _elements(entry)[0]
-        revoked[_digest(issuer[1] + serial)] = KEY_COMPROMISE in entry
-    yield Validity(issuer[1], None, _seconds(*start), end, revoked=revoked)
+        revoked.append(_digest(issuer[1] + serial))
+    yield Validity(issuer[1], None, _seconds(*start), end, revoked=tuple(revoked))
 
 
 def _common_name(name: bytes) -> str:

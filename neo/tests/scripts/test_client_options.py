@@ -95,3 +95,9 @@ def test_the_directory_of_the_previous_release_can_move(tmp_path: Path) -> None:
     _, options = neobackup.parse(['directory', '-f', 'elsewhere/neoctl.conf'])
     paths = options.ca, options.cert, options.key
     assert {Path(path).parent for path in paths} == {tmp_path / 'elsewhere/ca'}
+
+
+def test_an_empty_volume_is_named(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    Path('neoctl.conf').symlink_to('volume/neoserver.conf')
+    assert neoctl.main(['-f', 'neoctl.conf', 'print', 'summary']) == 1
+    assert "%s has none of the server's files" % (tmp_path / 'volume') in capsys.readouterr().err
