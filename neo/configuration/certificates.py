@@ -292,7 +292,7 @@ def listed(directory: Path, now: datetime) -> list[Entry]:
             for name in sorted(names, key=lambda name: (name != CA, name))]
 
 
-def entry(directory: Path, name: str, signer: x509.Certificate | None, gone: dict[int, bool],
+def entry(directory: Path, name: str, signer: x509.Certificate | None, gone: set[int],
           now: datetime) -> Entry:
     path, private = files(directory, name)
     try:
