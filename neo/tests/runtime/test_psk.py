@@ -154,7 +154,14 @@ def test_a_listener_refuses_a_caller_without_the_key(key: bytes | None) -> None:
         context.set_psk_client_callback(lambda hint: (identity, key))
     other = psk.Listener(KNOWN)
     assert talk(tls.Session(context, 'neo'), other) == SILENCE
-    assert other.role is None and other.fault is not None
+    assert (other.role, other.fault) == (None, psk.WITHOUT_KEY if key else psk.DIFFERENT)
+
+
+def test_a_caller_does_not_blame_the_secret_for_a_damaged_answer() -> None:
+    one = psk.Caller('node', SECRET.encode())
+    one.seal(b'')
+    one.open(b'not a record of TLS')
+    assert str(one.fault).startswith('TLS: ')
 
 
 def test_a_caller_cannot_change_its_identity_within_a_handshake() -> None:
@@ -271,6 +278,13 @@ def test_a_caller_of_2_9_with_an_unknown_role(tmp_path: Path) -> None:
     greeted_by_2_9(other, 'node')
     other.open(bytes([len(handshake_2_9.ROLES)]) + bytes(handshake_2_9.DIGEST))
     assert other.fault == 'the other side has a different secret'
+
+
+def test_a_refusal_of_2_9_gets_no_answer(tmp_path: Path) -> None:
+    one = caller(tmp_path, SECRET)
+    old, proof = greeted_by_2_9(one, None, 'another secret of ours')
+    assert one.open(old.open(proof)[1]) == SILENCE
+    assert one.fault == psk.DIFFERENT
 
 
 def test_a_caller_of_2_9_gets_one_attempt(tmp_path: Path) -> None:

@@ -5,14 +5,15 @@ import pytest
 
 from neo.runtime.security.secret import SHORTEST, SecretError, Secrets, read
 
-from .sessions import secrets_of
+from .sessions import caller, secrets_of, talk
 
 SECRET = 'correct horse battery'
 
 
 @pytest.mark.parametrize('end', ['', '\n', '\r\n'])
 @pytest.mark.parametrize('line', ['x7:kQ9/generated+password', '#7kQ9/generated+password',
-                                  ':7kQ9/generated:password:', 'clients:7kQ9/generated'])
+                                  ':7kQ9/generated:password:', 'clients:7kQ9/generated',
+                                  'a phrase: with spaces'])
 def test_a_single_line_is_the_secret(tmp_path: Path, line: str, end: str) -> None:
     path = tmp_path / 'secret'
     path.write_text(line + end)
@@ -52,6 +53,16 @@ def test_a_missing_file(tmp_path: Path) -> None:
 
 def test_blank_lines_are_skipped(tmp_path: Path) -> None:
     assert secrets_of(tmp_path, '\n%s\n\n' % SECRET[:SHORTEST]).role == 'node'
+
+
+def test_each_connection_reads_the_file_again(tmp_path: Path) -> None:
+    path = tmp_path / 'rotated'
+    path.write_text('the one that was stolen')
+    secrets = Secrets(str(path))
+    path.write_text(SECRET)
+    session = secrets.session(None)
+    talk(caller(tmp_path, SECRET), session)
+    assert session.role == 'node'
 
 
 def test_an_unusable_new_file_is_logged_once(tmp_path: Path) -> None:
