@@ -18,6 +18,8 @@ CTL_FILE = '/etc/neo/neoctl.conf'       # on an installed machine, a link to tha
 TO_STORAGE, TO_ADMIN, TO_PAGE = 10, -1, -2
 LONGEST = 1 << 16               # bytes of one message
 ROOT = 0
+SO_PEERGROUPS = 59              # Python lacks this name
+CREDENTIALS = struct.Struct('3I')       # the process, the user and the group
 
 # Requests.
 HEALTH = 'health'
@@ -63,10 +65,14 @@ def directory_of(file: str | None) -> str | None:
 
 
 def user_of(connection: socket.socket) -> int:
-    credentials = struct.Struct('3I')
-    data = connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, credentials.size)
-    _, user, _ = credentials.unpack(data)
-    return int(user)
+    user, _ = _ids_of(connection)
+    return user
+
+
+def _ids_of(connection: socket.socket) -> tuple[int, int]:
+    data = connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, CREDENTIALS.size)
+    _, user, group = CREDENTIALS.unpack(data)
+    return user, group
 
 
 def send(connection: socket.socket, message: Message) -> None:
@@ -97,6 +103,18 @@ class Control:
 
     def close(self) -> None:
         self._socket.close()
+
+    def become_its_user(self) -> bool:
+        """Let root take the user and the groups of the server for good, and return whether that
+        has changed anything.  The kernel names them, so the server cannot choose them."""
+        user, group = _ids_of(self._socket)
+        if os.geteuid() != ROOT or user == ROOT:
+            return False
+        groups = self._socket.getsockopt(socket.SOL_SOCKET, SO_PEERGROUPS, 1024)
+        os.setgroups(memoryview(groups).cast('I').tolist())
+        os.setgid(group)
+        os.setuid(user)
+        return True
 
     def ask(self, request: str, **fields: object) -> Message:
         try:

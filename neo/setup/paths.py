@@ -2,6 +2,7 @@
 from pathlib import PurePosixPath
 
 USER = 'neo'
+SERVER_GROUP = 'neo-server'     # reads the site's files; monitoring joins the user's own group
 CLUSTER = 'main'
 OUT = 'neo-cluster'
 DATA = '/var/lib/neo'

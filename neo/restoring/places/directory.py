@@ -15,7 +15,7 @@ from ...backup.store.errors import BackupError
 from ...backup.store.file_format import Name
 from ...cluster.ids import time_of
 from ...commands.base.connection import Connection
-from ...disk import exists, is_directory, makedirs_as_owner
+from ...disk import exists, is_directory
 from ..recovery import describe_running
 from .interface import REPLACED, WRITER, SitePlace
 from .mixture import Mixture, find, move_new_files
@@ -142,7 +142,7 @@ class SiteDirectory(SitePlace):
         itself may be a mount point, and its parent belongs to root."""
         is_foreign = self.is_foreign(cluster_id)
         if is_foreign and (owner := self._owner()):
-            makedirs_as_owner(self._path / (MOVING % owner[:4].hex()))
+            (self._path / (MOVING % owner[:4].hex())).mkdir(exist_ok=True)
         for moving in self._path.glob(MOVING % ID):
             if is_foreign:
                 self._move_into(moving)
@@ -180,7 +180,7 @@ class SiteDirectory(SitePlace):
     def separate(self) -> list[Location]:
         if found := self.mixture():
             target = self._path / (SEPARATING % found.new_id)
-            makedirs_as_owner(target)
+            target.mkdir(exist_ok=True)
             with self.access.opened(self.location) as directory:
                 move_new_files(directory, found, target)
         replaced: list[Location] = []

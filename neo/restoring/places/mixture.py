@@ -13,7 +13,6 @@ from ...backup.store.directory import SETTINGS, Directory
 from ...backup.store.errors import Damaged
 from ...backup.store.file_format import Extent, Name, Summary
 from ...backup.store.file_reader import read_summary
-from ...disk import makedirs_as_owner
 
 
 class Mixture(NamedTuple):
@@ -106,7 +105,7 @@ def _link_contents(directory: Directory, mixture: Mixture, target: Path) -> None
 
 
 def _link(directory: Directory, name: str, link: Path) -> None:
-    makedirs_as_owner(link.parent)
+    link.parent.mkdir(parents=True, exist_ok=True)
     try:
         os.link(Path(directory.path, name), link)
     except FileExistsError:

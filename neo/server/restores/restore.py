@@ -9,7 +9,7 @@ from pathlib import Path
 from transaction.interfaces import TransientError
 from ZODB.POSException import POSError
 
-from ...backup.location import Location, parse_location
+from ...backup.location import InDirectory, Location, parse_location
 from ...backup.store.errors import NotEncrypted, WrongKey
 from ...cli.identity import applications_of, portrait
 from ...client.exception import NEOStorageError
@@ -65,6 +65,9 @@ ELSEWHERE = ('this server has no backup. Run this command on the server that has
              ' servers the same bucket')
 NOT_ENCRYPTED = ('the backup in %s is not encrypted, and a server with NEO_ENCRYPTION_KEY reads'
                  ' only encrypted ones. Restore it on a server without that variable')
+AS_SERVER = "a restore runs as the server's user, who cannot read %s: "
+HIDDEN_CODE = AS_SERVER + 'use the neoctl that is installed with the server'
+HIDDEN_SOURCE = AS_SERVER + 'give it to user %d, in a directory which that user can enter'
 SEE_LOG = 'The log of the server says why. Remove that cause, and repeat this command'
 
 
@@ -76,6 +79,9 @@ def run(request: RestoreRequest, directory: str, confirm: Confirm) -> None:
     try:
         with (closing(control.Control(directory)) as server,
               locked(conf, 'another restore is running', ORPHAN)):
+            # The server's variables can name a program to run, and it owns the directories.
+            if server.become_its_user():
+                _check_readable(request)
             facts = server.ask(control.DESCRIBE)
             if facts['place'] is None:
                 raise UsageError(ELSEWHERE if facts.get('peers') else NO_BACKUP)
@@ -88,6 +94,21 @@ def run(request: RestoreRequest, directory: str, confirm: Confirm) -> None:
         raise UsageError(reason(error)) from error
     except (MigrationError, TransientError) as error:
         raise UsageError(str(error)) from error
+
+
+def _check_readable(request: RestoreRequest) -> None:
+    """Some modules are imported only when the restore is under way."""
+    for module in os.__file__, __file__:
+        if not os.access(module, os.R_OK):
+            raise UsageError(HIDDEN_CODE % module)
+    source = request.source
+    if isinstance(source, InDirectory):
+        try:
+            os.scandir(source.path).close()
+        except PermissionError:
+            raise UsageError(HIDDEN_SOURCE % (source, os.geteuid())) from None
+        except OSError:                 # the restore itself reports that
+            pass
 
 
 class ServerRestore(RestoreDialog):

@@ -2,6 +2,7 @@
 
 `neoctl deploy` runs this on a bare machine, so it may import only the standard library.
 """
+import grp
 import os
 import pwd
 import signal
@@ -21,7 +22,7 @@ from ...saved_files import normalized
 from .. import previous_release
 from ..bundle import Bundle
 from ..paths import (BACKUP_KEY, CURRENT, DATA, ETC, IF_LOST, MONITOR_CONF, MONITOR_SECRET,
-                     NEOCTL_CONF, SECRET, USER, VARIABLES)
+                     NEOCTL_CONF, SECRET, SERVER_GROUP, USER, VARIABLES)
 from ..release import template
 from ..system import Step, content_of, give_directory, ids, is_owner, link, must, take, write_file
 from ..variables import Variables
@@ -60,17 +61,18 @@ class File(NamedTuple):
     previous: bytes | None
 
     def write(self, content: bytes) -> None:
-        user, group = ids(USER)
+        """Root's commands read these files too, so the server must not be able to change them."""
+        _, monitoring = ids(USER)
+        server = grp.getgrnam(SERVER_GROUP).gr_gid
         directory, name = os.path.split(self.path)
         if directory != ETC:
             write_file(self.path, content, 0o644, (0, 0))
         elif name in (MONITOR_CONF, MONITOR_SECRET):
-            # Monitoring joins the group, which therefore has no access to anything else.
-            write_file(self.path, content, 0o640, (0, group))
+            write_file(self.path, content, 0o640, (0, monitoring))
         elif content.startswith(b'#!'):         # such as a command for alerts
-            write_file(self.path, content, 0o700, (user, group))
+            write_file(self.path, content, 0o750, (0, server))
         else:
-            write_file(self.path, content, 0o600, (user, group))
+            write_file(self.path, content, 0o640, (0, server))
 
 
 def installed_variables() -> Variables | None:
@@ -188,6 +190,8 @@ class Machine:
         return [file for file in files if file.content != file.previous]
 
     def _is_outdated(self) -> bool:
+        if not _is_in_server_group():   # a process gets its groups when it starts
+            return True
         changed = {os.path.basename(file.path) for file in self._files}
         return bool(changed.difference(NEED_NO_RESTART)) or not self._programs.is_current
 
@@ -243,6 +247,9 @@ class Machine:
         steps = []
         if not _has_user(USER):
             steps.append(Step('create the user ' + USER, self._create_user))
+        if not _is_in_server_group():
+            steps.append(Step('add the user %s to the group %s' % (USER, SERVER_GROUP),
+                              _join_server_group))
         for path in filter(None, (self._variables.directory, self._variables.backup_directory)):
             if not is_owner(USER, path):
                 steps.append(Step('give %s to the user %s' % (path, USER),
@@ -333,6 +340,18 @@ def _secrets_by_role(content: bytes) -> dict[str, set[str]]:
 
 def _has_user(user: str | int) -> bool:
     return any(user in (entry.pw_name, entry.pw_uid) for entry in pwd.getpwall())
+
+
+def _is_in_server_group() -> bool:
+    try:
+        return USER in grp.getgrnam(SERVER_GROUP).gr_mem
+    except KeyError:
+        return False
+
+
+def _join_server_group() -> None:
+    must('groupadd', '--system', '--force', SERVER_GROUP)
+    must('usermod', '--append', '--groups', SERVER_GROUP, USER)
 
 
 @contextmanager

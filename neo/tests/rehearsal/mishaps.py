@@ -59,7 +59,7 @@ def mishaps(lab: Lab) -> None:
     operator.type('neoctl deploy')
     modes = operator['db2'].run('cd /etc/neo; stat -c "%U:%G %a" secret monitor.secret'
                                 ' /var/lib/neo/main').splitlines()
-    expect(modes == ['neo:neo 600', 'root:neo 640', 'neo:neo 700'], str(modes))
+    expect(modes == ['root:neo-server 640', 'root:neo 640', 'neo:neo 700'], str(modes))
     operator.changes_nothing('neoctl deploy', 'db3: this machine is up to date')
     _slip_in_variables(operator)
     _lose_the_directory(operator)

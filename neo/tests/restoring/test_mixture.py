@@ -28,10 +28,8 @@ from ..backup.installation import Installation, options_in, question_in
 from ..backup.sites import fails, succeeds
 from ..full_disk import SmallDisk
 from ..locations import located
-from ..needs import need_root
 from ..server.servers import files_of
 
-NOBODY = 65534
 LOST = {'cluster_id': b'lost', 'history': b'of lost'}
 NEW = {'cluster_id': b'new!', 'history': b'of new'}
 REPLACED = 'replaced-' + b'new!'.hex()
@@ -70,15 +68,6 @@ def mix(tmp_path: Path) -> tuple[Path, set[str], set[str]]:
 
 
 # -- other files ----------------------------------------------------------------------------------
-def test_the_owner_can_read_what_root_has_set_aside(tmp_path: Path) -> None:
-    """In an installation, root runs the restore, and the server has a user of its own."""
-    need_root()
-    back_up(tmp_path, 1, 10, **LOST)
-    os.chown(tmp_path, NOBODY, NOBODY)
-    earlier = place_at(tmp_path).set_aside(b'new!')
-    assert os.stat(str(earlier)).st_uid == NOBODY
-
-
 def test_only_the_files_of_the_backup_are_set_aside(tmp_path: Path) -> None:
     back_up(tmp_path, 1, 10, 10, **LOST)
     own = own_files(tmp_path)

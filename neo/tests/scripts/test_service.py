@@ -3,6 +3,7 @@ import os
 import re
 import shlex
 import socket
+import subprocess
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -14,6 +15,7 @@ from ...own_version import __version__
 from ...setup.install.programs import COMPLETE
 from ...setup.release import digest_of, package_files
 from ..advice import advised
+from ..daemons import wait_for
 from .private_machine import BIN, HOME, play, shell
 
 VARIABLES = Path('neo-cluster/neo.env')
@@ -59,6 +61,9 @@ def the_life_of_a_server() -> None:
     shell('runuser -u nobody -g neo -- neoctl -f /etc/neo/monitor.conf print cluster')
     for path in '/etc/neo/secret', '/etc/neo/clients/main/secret':
         refused('runuser -u daemon -g neo -- cat ' + path, 'Permission denied')
+
+    assert not shell('find /etc/neo -user neo')
+    refused('runuser -u neo -- touch /etc/neo/secret', 'Permission denied')
 
     pid = shell(PID)
     assert 'is up to date' in neoctl(deploy)
@@ -179,6 +184,35 @@ def mistakes_on_a_running_site() -> None:
     refused('neoctl deploy -n', 'backup/main has disappeared')
 
 
+def restoring_as_root() -> None:
+    shell('neoctl init localhost --backup %s/backup' % HOME)
+    # Any file of the server's user could name this program.
+    Path('whoami').write_text('#!/bin/sh\nid -un >> /var/lib/neo/main/callers\nexit 1\n')
+    Path('whoami').chmod(0o755)
+    Path('neo-cluster/aws.conf').write_text('[default]\ncredential_process = %s/whoami\n' % HOME)
+    VARIABLES.write_text(VARIABLES.read_text() + 'AWS_ACCESS_KEY_ID=\n')    # that of the tests
+    shell(INSTALL)
+    callers = Path('/var/lib/neo/main/callers')
+    with subprocess.Popen(['neoctl', 'restore', '-n', '--from', 's3://backups/site']) as restore:
+        wait_for(lambda: callers.exists() and callers.read_text(), 'the program')
+        restore.kill()                  # it would try again for a minute
+    assert set(callers.read_text().split()) == {'neo'}
+
+    shell('mkdir -m 700 private && mkdir private/copy')
+    refused('neoctl restore --from private/copy', 'who cannot read')
+    shell('mkdir private/neo && mount --bind /opt/neo/lib/*/site-packages/neo private/neo')
+    refused('PYTHONPATH=private neoctl restore', 'use the neoctl that is installed')
+
+    shell('neoctl install neo-cluster/application.tar --user nobody')
+    shell(COUNT)
+    tid = re.findall(r'0x[0-9a-f]{16}', shell('neoctl print ids'))[-1]
+    assert shell(COUNT) == '2\n'
+    shell('supervisorctl restart neoserver && neoctl deploy')   # its stop completes the backup
+    shell('neoctl restore -y --at ' + tid)
+    assert shell(COUNT) == '2\n'
+    assert not shell('find /var/lib/neo/main backup/main ! -user neo')
+
+
 def _build_the_next_release() -> str:
     """Make its environment as `deploy` would, but without downloads.  Return its neoctl."""
     major, minor = __version__.split('.')[:2]
@@ -228,6 +262,6 @@ def upgrades_that_fail() -> None:
 @pytest.mark.timeout(660)       # beyond the limit of `play`
 @pytest.mark.parametrize('scenario', [the_life_of_a_server, mistakes_before_the_first_start,
                                       a_machine_that_is_in_use, mistakes_on_a_running_site,
-                                      upgrades_that_fail])
+                                      restoring_as_root, upgrades_that_fail])
 def test_on_a_private_machine(scenario: Callable[[], None], tmp_path: Path) -> None:
     play(scenario, tmp_path)
