@@ -206,16 +206,12 @@ class Processes:
 
     def _check(self, channel: Channel, log: Log) -> int:
         from ..history.errors import reason
-        from ..server.backups.backup_place import FAILURES, BackupPlace
-        from ..server.backups.own_requests import check_request, logging_console
-        from ..server.own_cluster import OwnCluster
-        directory = self._settings.directory
-        cluster = OwnCluster(directory)
+        from ..server.backups.backup_place import FAILURES
+        from ..server.backups.own_requests import logging_console
+        from ..server.backups.weekly_check import check
         log.name = 'backup check'
         try:
-            with closing(BackupPlace(self._backup.place, self._backup.key_file, directory)) as site:
-                location = site.backups.location_for(cluster.id())
-            return check_request(self._backup, location, cluster.conf).run(logging_console(log))
+            return check(self._backup, self._settings.directory, logging_console(log))
         except FAILURES as error:
             log(logging.ERROR, reason(error))
             return 1
