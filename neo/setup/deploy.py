@@ -12,7 +12,7 @@ from ..platforms import GET_PYTHON, NEEDS_PYTHON, OLDEST_PYTHON
 from . import site, ssh
 from .bundle import WHEEL
 from .install.machine import Request
-from .remote import CHECK, INSTALL, NEED_NOT_WAIT, STATUS, WAIT
+from .remote import BACKUP, CHECK, INSTALL, NEED_NOT_WAIT, STATUS, WAIT
 
 NO_PYTHON = '%s, and this machine has none: %s' % (NEEDS_PYTHON, GET_PYTHON)
 # Its input is the bundle.  /run is in memory, so this works on a full disk too.
@@ -71,6 +71,9 @@ class Deployment:
         if self._request.dry_run:
             return
         self._await(self._hosts)
+        if self._variables.backup:
+            for host in self._hosts:
+                self._ask(host, BACKUP)
         self._ask(self._hosts[0], STATUS)
 
     def _install(self, host: str) -> None:

@@ -15,6 +15,7 @@ from .system import call, changing_machine, os_error_text
 CHECK = 'check'
 INSTALL = 'install'
 WAIT = 'wait'
+BACKUP = 'backup'
 STATUS = 'status'
 NEED_NOT_WAIT = 3               # an exit status of CHECK
 
@@ -23,6 +24,9 @@ def run(path: str, job: str, request: Request) -> int:
     bundle = read_bundle(path)
     if job == WAIT:
         readiness.await_up_to_date(bundle.variables, request.timeout)
+        return 0
+    if job == BACKUP:
+        readiness.await_backup(bundle.variables.directory, request.timeout)
         return 0
     with changing_machine():
         if job == STATUS:

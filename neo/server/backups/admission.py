@@ -69,6 +69,7 @@ class Admission:
         self._volume = volume
         self._verdict: Verdict | None = None    # the last one that the job has reported
         self._problem = ''              # of the job
+        self._is_settled = False        # a job has written the record, or left that to a member
         self._record: object = None     # of the writer, as the job has last seen it
         self._record_since = now
         self._is_missing = False        # the directory, at the time of that problem
@@ -104,6 +105,7 @@ class Admission:
     def report(self, message: Message) -> None:
         """Take note of what the backup job has found."""
         self._problem = message.get('problem', self._problem)
+        self._is_settled = message.get('is_settled', self._is_settled)
         if 'problem' in message:
             self._is_missing = bool(message.get('is_missing'))
         if 'record' in message and message['record'] != self._record:
@@ -304,6 +306,16 @@ class Admission:
         if self._problem:
             return 'the site is not being backed up: ' + self._problem
         return ''
+
+    @property
+    def outcome(self) -> Message:
+        """The `failure` that keeps this server from writing the backup, and whether it `is_pending`
+        to find that out.  A volume that awaits a restore only has to read the backup."""
+        if self._backup is None:
+            return {'failure': '', 'is_pending': False}
+        awaits_person = self.needs_decision and self.place is PlaceState.TAKEN
+        return {'failure': self._problem or self.problem(),
+                'is_pending': not (self._is_settled or awaits_person)}
 
     def _text(self, template: str) -> str:
         assert self._backup is not None

@@ -100,6 +100,7 @@ class BackupJob:
 
     # -- as the writer ----------------------------------------------------------------------------
     def _write(self, site: BackupPlace, record: Record) -> None:
+        self._channel.send(is_settled=True)
         self._candidacy.report_directory(record)
         self._heartbeat = Heartbeat(site.writer, record, on_superseded=self._interrupt,
                                     on_beat=self._has_beaten)

@@ -219,7 +219,7 @@ class Candidacy:
     def _stand_by(self, facts: Facts, record: Record, key: str) -> None:
         """Wait for the turn.  That costs the store no request."""
         claims = self._writer.claims
-        self._channel.send(problem='')
+        self._channel.send(problem='', is_settled=True)
         if facts.data in (Data.NO_SITE, Data.NOT_BEGUN):
             time.sleep(BEAT)            # this member has yet to see the backup's first file
             return

@@ -15,7 +15,8 @@ class Deploy(SetupCommand):
         down, applications wait during a restart.
 
         If a server does not start, that machine gets its previous programs and files back, and the
-        command stops. After Ctrl-C, repeat the command to do the rest."""
+        command stops. It also fails if a server cannot write the backup. After Ctrl-C, repeat the
+        command to do the rest."""
     destroys = 'variables that the machines have, but the directory lacks'
     dry_run_help = 'only run the checks, and show the plan'
 

@@ -1,10 +1,11 @@
-"""Asks the server of this machine whether a rolling update may go on."""
+"""Asks the server of this machine whether a rolling update may go on, and about its backup."""
 import time
 from contextlib import closing
 from http import HTTPStatus
 from http.client import HTTPConnection, HTTPException
 
 from ...configuration.conf_syntax import UsageError, one_line
+from ...local import control
 from ..variables import Variables
 from .services import Service
 
@@ -12,6 +13,8 @@ NO_ANSWER = 'its status page does not answer'
 ANSWER_TIMEOUT = 5.0            # seconds
 START_TIMEOUT = 120.0
 FAILOVER = 20.0
+BACKUP_TIMEOUT = 120.0          # after a crash, the server first watches the backup for a minute
+BACKUP_RETRY = 40.0             # in which a server tries its backup again
 CATCH_UP_TIMEOUT = 3600.0
 PAUSE = .5                      # seconds between two questions
 REPORT_EVERY = 10.0
@@ -63,4 +66,22 @@ def await_up_to_date(variables: Variables, timeout: float | None) -> None:
         if now > reported + REPORT_EVERY:
             print('waiting: ' + why, flush=True)
             reported = now
+        time.sleep(PAUSE)
+
+
+def await_backup(directory: str, timeout: float | None) -> None:
+    """Raises UsageError unless the server can write its backup.  It runs without that too."""
+    began = time.monotonic()
+    # The previous release does not say.
+    while outcome := control.ask(directory, control.DESCRIBE, START_TIMEOUT).get('backup_outcome'):
+        waited = time.monotonic() - began
+        if outcome['failure']:
+            if waited > min(timeout or BACKUP_RETRY, BACKUP_RETRY):
+                raise UsageError('the server is running, but its backup fails: '
+                                 + one_line(outcome['failure']))
+        elif not outcome['is_pending']:
+            return
+        elif waited > (timeout or BACKUP_TIMEOUT):
+            raise UsageError('the server is running, but has not begun its backup: see `neoctl'
+                             ' print summary`')
         time.sleep(PAUSE)

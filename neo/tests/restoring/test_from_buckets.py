@@ -1,6 +1,7 @@
 """Restores in place from the generations of a site's backup in a bucket."""
 import os
 import re
+import time
 from collections.abc import Iterator
 from contextlib import ExitStack, closing
 from pathlib import Path
@@ -15,8 +16,9 @@ from ..advice import advised
 from ..backup.installation import Installation, options_in, question_in, undoing
 from ..backup.sites import succeeds
 from ..bucket_faults import FaultyStore, denied
-from ..buckets import new_prefix, server
+from ..buckets import new_prefix, running, server
 from ..locations import located
+from ..servers.minio import NO_DELETE, MinIO
 from ..servers.s3_server import ADMINISTRATOR
 
 
@@ -150,6 +152,20 @@ def test_a_fork_is_met_before_the_cluster_is_emptied(machines: Machines) -> None
     machines.replace()
     machines.restore_in_place()
     assert machines.contents() == wanted
+
+
+@pytest.mark.release
+def test_credentials_that_cannot_delete(machines: Machines) -> None:
+    store = running(MinIO)
+    (machines.directory / 'aws.conf').write_text('%sendpoint_url = %s\n' % (
+        store.new_user(NO_DELETE).profile('profile neobackup'), store.endpoint))
+    machines.application().commit({0: b'root'})
+    machines.back_up()
+    idle = time.time()
+    machines.back_up()                  # it records the idle period without deleting anything
+    machines.replace()
+    machines.restore_in_place('--at=%f' % idle)
+    assert machines.contents()[0][1] == b'root'
 
 
 def test_restoring_in_place(machines: Machines) -> None:

@@ -2,6 +2,7 @@
 import os
 import re
 import shlex
+import signal
 import socket
 import subprocess
 from collections.abc import Callable, Iterator
@@ -12,7 +13,10 @@ import pytest
 import ZODB
 
 from ...own_version import __version__
+from ...setup.bundle import read_bundle
+from ...setup.install.machine import Machine, Request
 from ...setup.install.programs import COMPLETE
+from ...setup.install.readiness import why_not_up_to_date
 from ...setup.release import digest_of, package_files
 from ..advice import advised
 from ..daemons import wait_for
@@ -213,6 +217,29 @@ def restoring_as_root() -> None:
     assert not shell('find /var/lib/neo/main backup/main ! -user neo')
 
 
+def deploying_on_a_troubled_site() -> None:
+    shell('neoctl init localhost --backup %s/backup' % HOME)
+    shell(INSTALL)
+    shell('supervisorctl stop neoserver && chmod -R a-w backup/main')
+    refused('neoctl deploy -t 15', 'its backup fails')
+    shell('supervisorctl stop neoserver && chmod -R u+w backup/main')
+
+    # With the wheel's path, an installed program of another release would import the wheel's code.
+    tell = '\nimport os; print("path:", os.environ.get("PYTHONPATH"))\nimport sys'
+    with edited(Path(BIN, 'neoctl'), '\nimport sys', tell):
+        assert 'localhost: path: None' in shell('neoctl deploy')
+
+    # While it has no primary, a server that the cluster counts on must not pass for a broken one.
+    with edited(Path('/etc/neo/neo.env'), 'NEO_MASTERS=.*', "NEO_MASTERS='localhost db2'"):
+        bundle = read_bundle('neo-cluster/localhost.tar')
+        machine = Machine(bundle, Request(restart=True))
+    master, = [int(path.parent.name) for path in Path('/proc').glob('[0-9]*/comm')
+               if path.read_text() == 'neomaster\n']
+    os.kill(master, signal.SIGKILL)
+    wait_for(lambda: why_not_up_to_date(bundle.variables), 'the failover', interval=.01)
+    assert machine.must_wait_for_others()
+
+
 def _build_the_next_release() -> str:
     """Make its environment as `deploy` would, but without downloads.  Return its neoctl."""
     major, minor = __version__.split('.')[:2]
@@ -262,6 +289,7 @@ def upgrades_that_fail() -> None:
 @pytest.mark.timeout(660)       # beyond the limit of `play`
 @pytest.mark.parametrize('scenario', [the_life_of_a_server, mistakes_before_the_first_start,
                                       a_machine_that_is_in_use, mistakes_on_a_running_site,
-                                      restoring_as_root, upgrades_that_fail])
+                                      restoring_as_root, deploying_on_a_troubled_site,
+                                      upgrades_that_fail])
 def test_on_a_private_machine(scenario: Callable[[], None], tmp_path: Path) -> None:
     play(scenario, tmp_path)
