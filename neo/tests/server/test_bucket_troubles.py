@@ -21,6 +21,7 @@ from ..buckets import new_prefix, server
 from ..daemons import wait_for
 from ..locations import located
 from .servers import Server
+from .trio import Trio
 
 pytestmark = pytest.mark.release
 type NewServer = Callable[..., Server]
@@ -107,3 +108,20 @@ def test_a_killed_restore(new_server: NewServer, store: FaultyStore,
         with new.root() as root, root['file'].open() as file:
             assert file.read() == content
     wait_for(lambda: generations(variables) == [1, 2], 'a new generation', 90)
+
+
+@pytest.mark.parametrize('grows', [False, True])
+def test_deploy_finds_no_trouble_on_three_servers(new_server: NewServer, variables: dict[str, str],
+                                                  grows: bool) -> None:
+    trio = Trio(new_server, **variables)
+    if grows:
+        first = trio.servers[0]
+        first.variables['MASTERS'] = first.variables['BIND']
+        first.start().edit('page')
+        first.stop()
+        first.variables['MASTERS'] = trio.masters
+    trio.start()
+    for site in trio.servers:
+        trio.wait_ready(site)
+    for site in trio.servers:
+        await_backup(str(site.directory), None)
