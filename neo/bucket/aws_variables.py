@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from functools import partial
 from typing import Any
 
-from ..client.exception import BucketRefused
+from ..errors import BucketRefused
 from ..variables import check_unquoted, is_quoted, value_of
 
 # A store that has read the same env file expects the quotes.

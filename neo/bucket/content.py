@@ -7,7 +7,7 @@ from hashlib import md5, sha256
 from typing import IO, NamedTuple
 from zlib import crc32
 
-from ..client.exception import NEOStorageError
+from ..errors import NEOStorageError
 from ..protocol.limits import KiB, MiB
 from .tasks import Scope
 

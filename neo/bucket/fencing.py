@@ -7,7 +7,7 @@ from collections.abc import Callable
 from functools import cache
 from typing import Any, NamedTuple
 
-from ..client.exception import BucketUnavailable
+from ..errors import BucketUnavailable
 from ..runtime.system.locks import reentrant_lock
 
 DELETIONS = 'DeleteObject', 'DeleteObjects'

@@ -3,7 +3,7 @@ import math
 from collections.abc import Callable
 from weakref import WeakValueDictionary
 
-from ..client.exception import BucketUnavailable
+from ..errors import BucketUnavailable
 from ..runtime.system import clock
 from .tasks import Task
 

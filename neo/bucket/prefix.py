@@ -10,8 +10,7 @@ from hashlib import sha256
 from itertools import islice
 from typing import IO, Any, NamedTuple
 
-from ..client.exception import (BrokenData, BucketRefused, BucketUnavailable, MissingObject,
-                                NEOStorageError)
+from ..errors import BrokenData, BucketRefused, BucketUnavailable, MissingObject, NEOStorageError
 from ..cluster.table.blob_settings import forget_advice
 from ..protocol.limits import WAIT_TIMEOUT
 from ..protocol.types import MAX_ID, Bucket

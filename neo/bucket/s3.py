@@ -19,7 +19,7 @@ from typing import Any
 from urllib.parse import urlsplit
 from weakref import WeakKeyDictionary
 
-from ..client.exception import BucketRefused, BucketUnavailable, MissingObject, NEOStorageError
+from ..errors import BucketRefused, BucketUnavailable, MissingObject, NEOStorageError
 from ..runtime.system import clock
 from ..variables import value_of
 from .aws_variables import check_variables, endpoint_in, new_session, quoted_keys_note

@@ -8,7 +8,7 @@ from collections import deque
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 
-from ..client.exception import NEOStorageError
+from ..errors import NEOStorageError
 from ..runtime.system.locks import Once
 from ..runtime.threads.fork_and_exit import is_exiting
 from ..runtime.threads.threaded import raise_copy
