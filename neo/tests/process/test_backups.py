@@ -82,6 +82,9 @@ def test_the_commands(tmp_path: Path) -> None:
         assert count() == 1
 
 
+STACK = 'STACK'                 # as the manual writes the name of a site
+
+
 def local(script: str) -> str:
     """Make the current directory stand in for both machines."""
     script = script.replace('ssh -n vault', 'sh -c').replace('neo:', 'nobody')
@@ -92,19 +95,17 @@ def local(script: str) -> str:
 
 
 class OffSite:
-    """The manual's script for the backup with that name.  All its paths lead into `directory`."""
+    """The manual's script.  All its paths lead into `directory`."""
 
-    def __init__(self, directory: Path, name: str) -> None:
+    def __init__(self, directory: Path) -> None:
         need_program('rsync')
         need_program('flock')
         self.script = directory / 'script'
-        self.backup = directory / name
-        self._copy = directory / 'neo-copy' / name
+        self.backup = directory / STACK
+        self._copy = directory / 'neo-copy' / STACK
         self.removed = directory / 'neo-copy' / '_removed'
-        scripts = re.findall(r'^#!/bin/sh\n(.*?)^```', text('backups.md'), re.S | re.M)
-        script, = [script for script in scripts if '/srv/backup/' + name in script]
+        script, = re.findall(r'^#!/bin/sh\n(.*?)^```', text('backups.md'), re.S | re.M)
         self.script.write_text(local(script))
-        (directory / 'neo-cluster').mkdir()
         self.backup.mkdir()
         for file in 'mirrored', 'first.neobackup', 'second.neobackup':
             (self.backup / file).touch()
@@ -125,12 +126,11 @@ class OffSite:
         run('`(rsync .*/TIME/%s/.*)`' % self.backup.name, time)
 
 
-@pytest.mark.parametrize('name', ['STACK', 'main'])
 @pytest.mark.parametrize('deleted', ['mirrored', 'second.neobackup'])
-def test_an_off_site_script_keeps_the_copy_of_a_vanished_backup(tmp_path: Path, name: str,
+def test_an_off_site_script_keeps_the_copy_of_a_vanished_backup(tmp_path: Path,
                                                                 deleted: str) -> None:
     """Without the mark, the directory looks as if it was emptied, and a new backup has begun."""
-    site = OffSite(tmp_path, name)
+    site = OffSite(tmp_path)
     assert site.run() == 0
     (site.backup / 'first.neobackup').unlink()      # as if it had expired
     assert site.run() == 0
@@ -139,18 +139,16 @@ def test_an_off_site_script_keeps_the_copy_of_a_vanished_backup(tmp_path: Path, 
     assert site.copied() == ['second.neobackup']
 
 
-@pytest.mark.parametrize('name', ['STACK', 'main'])
-def test_the_off_site_copy_of_a_linked_directory_has_its_files(tmp_path: Path, name: str) -> None:
-    site = OffSite(tmp_path, name)
+def test_the_off_site_copy_of_a_linked_directory_has_its_files(tmp_path: Path) -> None:
+    site = OffSite(tmp_path)
     site.backup.symlink_to(site.backup.rename(tmp_path / 'disk').name)
     assert site.run() == 0
     shutil.rmtree(tmp_path / 'disk')
     assert site.copied() == ['first.neobackup', 'second.neobackup']
 
 
-@pytest.mark.parametrize('name', ['STACK', 'main'])
-def test_an_off_site_copy_keeps_the_blobs_of_an_unmounted_disk(tmp_path: Path, name: str) -> None:
-    site = OffSite(tmp_path, name)
+def test_an_off_site_copy_keeps_the_blobs_of_an_unmounted_disk(tmp_path: Path) -> None:
+    site = OffSite(tmp_path)
     linked = tmp_path / 'disk' / 'blobs'
     linked.mkdir(parents=True)
     (linked / 'blob').touch()
@@ -158,14 +156,12 @@ def test_an_off_site_copy_keeps_the_blobs_of_an_unmounted_disk(tmp_path: Path, n
     assert site.run() == 0
     shutil.rmtree(linked)
     assert site.run() != 0
-    assert (tmp_path / 'neo-copy' / name / 'blobs' / 'blob').exists()
+    assert (tmp_path / 'neo-copy' / STACK / 'blobs' / 'blob').exists()
 
 
-@pytest.mark.parametrize('name', ['STACK', 'main'])
-def test_lost_and_overwritten_files_come_back_from_the_off_site_copy(tmp_path: Path,
-                                                                     name: str) -> None:
+def test_lost_and_overwritten_files_come_back_from_the_off_site_copy(tmp_path: Path) -> None:
     need_root()
-    site = OffSite(tmp_path, name)
+    site = OffSite(tmp_path)
     blob, damaged = site.backup / 'blobs/3f/3f9a', site.backup / 'first.neobackup'
     blob.parent.mkdir(parents=True)
     for path in blob, damaged:
@@ -178,16 +174,15 @@ def test_lost_and_overwritten_files_come_back_from_the_off_site_copy(tmp_path: P
     site.get_back()
     assert blob.read_text() == damaged.read_text() == 'intact'
     assert site.run() == 0
-    assert (tmp_path / 'neo-copy' / name / 'blobs/3f/3f9a').exists()
+    assert (tmp_path / 'neo-copy' / STACK / 'blobs/3f/3f9a').exists()
 
 
-@pytest.mark.parametrize('name', ['STACK', 'main'])
-def test_removed_files_stay_off_site_for_two_weeks(tmp_path: Path, name: str) -> None:
+def test_removed_files_stay_off_site_for_two_weeks(tmp_path: Path) -> None:
     def age(days: float, *paths: Path) -> None:
         then = datetime.now().timestamp() - days * 86400
         for path in paths:
             os.utime(path, (then, then))
-    site = OffSite(tmp_path, name)
+    site = OffSite(tmp_path)
     age(100, site.backup, *site.backup.iterdir())   # the time of the removal counts, not theirs
     assert site.run() == 0
     (site.backup / 'first.neobackup').unlink()
@@ -196,7 +191,7 @@ def test_removed_files_stay_off_site_for_two_weeks(tmp_path: Path, name: str) ->
     run, = site.removed.iterdir()
     age(14.5, run)
     assert site.run() == 0
-    assert (run / name / 'first.neobackup').exists()
+    assert (run / STACK / 'first.neobackup').exists()
 
     age(15.5, run, site.removed)
     mark = (site.backup / 'mirrored').rename(tmp_path / 'mirrored')
@@ -207,73 +202,40 @@ def test_removed_files_stay_off_site_for_two_weeks(tmp_path: Path, name: str) ->
     assert site.copied() == ['second.neobackup']
 
 
-def test_an_overwritten_key_stays_off_site_and_private(tmp_path: Path) -> None:
-    site = OffSite(tmp_path, 'main')
-    key = tmp_path / 'neo-cluster' / 'backup.key'
-    key.parent.chmod(0o700)
-    for content in 'key', '':
-        key.write_text(content)
-        assert site.run() == 0
-    kept, = site.removed.glob('*/neo-cluster/backup.key')
-    assert kept.read_text() == 'key'
-    assert kept.parent.stat().st_mode & 0o777 == 0o700
-
-
-def test_the_off_site_copy_of_linked_settings_has_their_files(tmp_path: Path) -> None:
-    site = OffSite(tmp_path, 'main')
-    settings = tmp_path / 'neo-cluster'
-    (tmp_path / 'secret').write_text('key')
-    (settings / 'backup.key').symlink_to('../secret')
-    settings.symlink_to(settings.rename(tmp_path / 'disk').name)
-    assert site.run() == 0
-    assert (tmp_path / 'neo-copy/neo-cluster/backup.key').read_text() == 'key'
-
-
-def test_a_dangling_link_among_the_settings_does_not_stop_the_copy(tmp_path: Path) -> None:
-    site = OffSite(tmp_path, 'main')
-    (tmp_path / 'neo-cluster' / '.#cluster.conf').symlink_to('the lock of an editor')
-    assert site.run() != 0
-    assert site.copied() == ['first.neobackup', 'second.neobackup']
-
-
 def test_an_hourly_copy_does_not_begin_during_the_previous_one(tmp_path: Path) -> None:
-    site = OffSite(tmp_path, 'STACK')
+    site = OffSite(tmp_path)
     with site.script.open() as held:
         fcntl.flock(held, fcntl.LOCK_EX)
         assert site.run() == 1
     assert site.copied() == []
 
 
-def fetch(directory: Path, name: str) -> None:
+def fetch(directory: Path) -> None:
     """Fetch two files as docs/lost-machine.md does.  All its paths lead into `directory`."""
     need_program('rsync')
+    need_root()
     blocks = re.findall(r'^ *```sh\n(.*?)^ *```', text('lost-machine.md'), re.S | re.M)
-    script, = [block for block in blocks if 'vault:neo-copy/' + name in block]
-    script = re.sub(' /| vault:', ' ./', script)
+    steps = [block for block in blocks if 'vault:neo-copy/' in block or 'chown' in block]
+    script = re.sub(' /| vault:', ' ./', ''.join(steps))
     assert not re.search(r':|\.\.', script), 'it would leave the directory of the test'
-    (directory / 'neo-copy/neo-cluster').mkdir(parents=True)
-    (directory / 'neo-copy' / name).mkdir()
+    (directory / 'neo-copy' / STACK).mkdir(parents=True)
     for file in 'first.neobackup', 'second.neobackup':
-        (directory / 'neo-copy' / name / file).write_text('of the copy')
+        (directory / 'neo-copy' / STACK / file).write_text('of the copy')
     subprocess.run(['sh', '-ec', script], cwd=directory, check=True)
 
 
 def test_a_machine_without_a_directory_for_backups_fetches_the_copy(tmp_path: Path) -> None:
-    fetch(tmp_path, 'main')
-    assert (tmp_path / 'srv/backup/main/first.neobackup').exists()
+    fetch(tmp_path)
+    assert (tmp_path / 'srv/backup/STACK/first.neobackup').exists()
 
 
-@pytest.mark.parametrize('name', ['STACK', 'main'])
-def test_a_fetch_follows_a_link_and_overwrites_no_file(tmp_path: Path, name: str) -> None:
-    if name == 'STACK':
-        need_root()
+def test_a_fetch_follows_a_link_and_overwrites_no_file(tmp_path: Path) -> None:
     disk = tmp_path / 'disk'
     disk.mkdir()
     (disk / 'first.neobackup').write_text('present')
     (tmp_path / 'srv/backup').mkdir(parents=True)
-    (tmp_path / 'srv/backup' / name).symlink_to(disk)
-    fetch(tmp_path, name)
+    (tmp_path / 'srv/backup' / STACK).symlink_to(disk)
+    fetch(tmp_path)
     assert (disk / 'first.neobackup').read_text() == 'present'
     assert (disk / 'second.neobackup').read_text() == 'of the copy'
-    if name == 'STACK':
-        assert (disk / 'second.neobackup').stat().st_uid == 1000
+    assert (disk / 'second.neobackup').stat().st_uid == 1000

@@ -24,8 +24,9 @@ SQL = '<relstorage>\n%s\n<postgresql>\ndsn password=hidden\n</postgresql>\n</rel
 NEO = '<NEOStorage>\nmaster_nodes db:1\nname main\n%s\n</NEOStorage>'
 # It imports NEO as root, since other users may be unable to read the checkout.
 SWITCH_AS_USER = '''
-import os, sys
+import argparse, os, sys
 from neo.scripts.setup.switch_zope import main
+argparse.ArgumentParser().format_help()     # the user may be unable to read what this imports
 os.setgroups([])
 os.setgid(1)
 os.setuid(1)
