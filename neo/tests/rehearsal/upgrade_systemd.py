@@ -19,7 +19,6 @@ from .upgrades import DAEMONS, DATABASE, SERVERS
 
 BUCKET, PREFIX = 'backups', 'site/main/'
 KEY = ' --encryption-key /etc/neo/backup.key'
-AS_ROOT = {'--user zope': '--user root', '/opt/zope': '/opt/app'}
 
 
 class Site:
@@ -132,8 +131,9 @@ def _turn_into_server(site: Site, release: str) -> None:
     site.paste(*upgrades.STOP_UNDER_SYSTEMD)
     guest.type('! pgrep -a -u neo')
     guest.type(lab.manual.quoted(*SERVERS, 'ln -sfn'))
-    lab.follow(operator, *upgrades.DEPLOY, replace=AS_ROOT)
+    upgrades.start_servers(lab, operator)
     site.paste(*upgrades.HAND_OVER, replace=upgrades.AGREE)
+    lab.follow(operator, *upgrades.DEPLOY, replace=upgrades.AS_ROOT)
     site.expect_continued_backup(release)
 
     lab.follow(operator, 'upgrades', 'Downgrade the server')

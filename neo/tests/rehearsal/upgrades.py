@@ -22,9 +22,11 @@ RENEW = *DAEMONS, 4
 COPY_KEY = *SERVERS, 1
 STOP_UNDER_SUPERVISOR = *SERVERS, 2
 STOP_UNDER_SYSTEMD = *SERVERS, 3
-DEPLOY = *SERVERS, 4
+START_SERVERS = *SERVERS, 4
 HAND_OVER = *SERVERS, 5
+DEPLOY = *SERVERS, 6
 AGREE = {'--accept-data': '--accept-data -y'}
+AS_ROOT = {'--user zope': '--user root', '/opt/zope': '/opt/app'}
 SUMMARY = 'neoctl print summary'
 DATABASE = 'stat -c %i /var/lib/neo/main/storage.sqlite'
 FILES = 'find /etc/neo /etc/supervisor neo-cluster -type f -exec sha256sum {} + 2>&1 | sort'
@@ -49,9 +51,10 @@ def into_servers(lab: Lab) -> None:
             site.on('zope', 'supervisorctl stop zope', lab.manual.quoted(*SERVERS, 'mv -T /etc'))
             for host in HOSTS:
                 lab.follow(lab.machines[host], *STOP_UNDER_SUPERVISOR)
+            start_servers(lab, site.zope)
+            lab.follow(lab.machines[HOSTS[0]], *HAND_OVER, replace=AGREE)
             site.on('zope', deploy)
             debian.keep_old_zope(site, install)
-            lab.follow(lab.machines[HOSTS[0]], *HAND_OVER, replace=AGREE)
             site.on('zope', 'supervisorctl start zope')
         site.traffic.verify()
         expect([site.on(host, DATABASE) for host in HOSTS] == databases, 'a database is new')
@@ -88,8 +91,9 @@ def one_machine(lab: Lab) -> None:
     database = site.type(DATABASE)
     lab.follow(machine, *SERVERS, replace={'db1 db2 db3': 'localhost'})
     lab.follow(machine, *STOP_UNDER_SUPERVISOR)
-    lab.follow(machine, *DEPLOY, replace={'--user zope': '--user root', '/opt/zope': '/opt/app'})
+    start_servers(lab, machine)
     lab.follow(machine, *HAND_OVER, replace=AGREE)
+    lab.follow(machine, *DEPLOY, replace=AS_ROOT)
     site.expect_data()
     expect(site.type(DATABASE) == database, 'the database is new')
     _expect_continued_backup(lab, machine)
@@ -114,7 +118,7 @@ def as_daemons(lab: Lab) -> None:
             lab.follow(lab.machines[host], *INSTALL_BESIDE)
         release = site.zope.run('neoctl --version').split()[-1]
         _switch_daemons(site, release)
-        _switch_daemons(site, PREVIOUS_RELEASE, going_back(lab))
+        _switch_daemons(site, PREVIOUS_RELEASE, _going_back(lab))
         _switch_daemons(site, release)
         _renew_certificates(site)
         site.type([lab.manual.quoted(*DAEMONS, '/opt/zope/bin/pip'), RESTART])
@@ -126,7 +130,14 @@ def as_daemons(lab: Lab) -> None:
         site.finish()
 
 
-def going_back(lab: Lab) -> dict[str, str]:
+def start_servers(lab: Lab, operator: Machine) -> None:
+    """The first deploy fails, and says how to hand the backup over."""
+    deploy, = lab.manual.block(*START_SERVERS)
+    said = lab.type(operator, ['! ' + deploy])
+    expect('this site is NOT backed up' in said and 'resume --accept-data' in said, said)
+
+
+def _going_back(lab: Lab) -> dict[str, str]:
     """Return the change that turns the switch of the daemons into the way back."""
     return {'ln -sfn /opt/neo-releases/3.0 /opt/neo': lab.manual.quoted(*DAEMONS, 'ln -sfn')}
 
