@@ -18,6 +18,7 @@ from neo.scripts import neoctl
 from ..daemons import Cluster
 from ..needs import need_program, need_root
 from ..pages import DOCS, text
+from ..rehearsal.manual import for_installation
 from .test_tls import files
 
 
@@ -28,13 +29,13 @@ def test_the_commands(tmp_path: Path) -> None:
         assert neoctl.main(['cert', *typed.split(), '--dir', str(tmp_path)]) == 0
     page = text('backups.md') + text('advanced-backups.md')
     blocks = re.findall(r'^ *```sh\n(.*?)^ *```', page, re.S | re.M)
-    # The rehearsal runs the scripts, the container's blocks, and those that begin with neoctl.
     listing, comparison, drill, to_file, one_object, restore, first, preview, encrypted = [
-        dedent(block) for block in blocks
-        if not block.startswith(('neoctl', '#!')) and not re.search('docker|STACK', block)]
+        for_installation(dedent(block)) for block in blocks
+        if 'neobackup ' in block and '#!' not in block]
     nightly, weekly = re.findall(r'^ *0 \d [*\d ]+ neo  (.*)', page, re.M)
 
     def run(command: str) -> str:
+        command = command.replace(' -c main', ' -f /etc/neo/neo.conf')      # it is no server
         for written, here in (('/srv/backup/tmp', str(tmp_path)), ('/etc/neo', str(tmp_path)),
                               ('/srv/backup/', '%s/new/parents/' % tmp_path),
                               ('2026-12-19 22:00 +01:00', then), ('0x1a2b', '0x0'),
