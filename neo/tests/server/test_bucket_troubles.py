@@ -1,18 +1,22 @@
-"""A server whose bucket refuses it."""
+"""A server whose bucket refuses it, or whose restore from a bucket is killed."""
+import os
 from collections.abc import Callable, Iterator
+from hashlib import sha256
 from pathlib import Path
 
 import pytest
+from ZODB.blob import Blob
 
-from ...client.exception import BucketRefused
+from ...client.exception import BucketRefused, ClusterUnavailable
 from ...cluster.table.blob_settings import url_of
 from ...configuration.conf_syntax import UsageError
+from ...restoring.generations import Generations
 from ...server.backups.own_requests import logging_console
 from ...server.backups.weekly_check import check
 from ...server.own_cluster import OwnCluster
 from ...server.settings import Backup
 from ...setup.install.readiness import await_backup
-from ..bucket_faults import FaultyStore, denied
+from ..bucket_faults import FaultyStore, Hold, denied
 from ..buckets import new_prefix, server
 from ..daemons import wait_for
 from ..locations import located
@@ -34,6 +38,11 @@ def variables(store: FaultyStore, tmp_path: Path) -> dict[str, str]:
     (tmp_path / 'key').write_text('0123456789abcdef' * 4)
     return {'BACKUP': url_of(new_prefix()), 'ENCRYPTION_KEY': str(tmp_path / 'key'),
             'AWS_ENDPOINT_URL': store.endpoint}
+
+
+def generations(variables: dict[str, str]) -> list[int]:
+    written = Generations(located(variables['BACKUP']), server().endpoint).written
+    return [found.number for found in written]
 
 
 @pytest.mark.parametrize('method', ['', 'PUT'])
@@ -69,6 +78,38 @@ def test_a_check_that_cannot_list_the_bucket_raises_the_alert(
         own_way.heal()
         assert check(backup, str(site.directory), console) == 0
     wait_for(lambda: not has_alert(), 'the end of the alert')
+
+
+def test_a_killed_restore(new_server: NewServer, store: FaultyStore,
+                          variables: dict[str, str]) -> None:
+    old = new_server('old', **variables).start()
+    old.edit('page')
+    with FaultyStore(server().endpoint) as blobs:
+        old.ctl('set', 'blob-store', url_of(new_prefix()), '--endpoint', blobs.endpoint,
+                '--above', '0')
+        content = os.urandom(600_000)
+        with old.root() as root:
+            root['file'] = Blob(content)
+        await_backup(str(old.directory), None)
+        wait_for(lambda: generations(variables), 'a backup', 90)
+        old.stop()                      # this saves the last commit
+
+        new = new_server('new', **variables).start()
+        await_backup(str(new.directory), None)          # a deploy before the restore succeeds
+        blobs.inject(hold := Hold(), path=sha256(content).hexdigest())
+        with new.popen('neoctl', 'restore', '-y') as restore:
+            has_begun = hold.arrived.acquire(timeout=100)
+            restore.kill()
+        assert has_begun
+        blobs.heal()
+        with pytest.raises(ClusterUnavailable, match='a restore has not finished'):
+            new.storage(read_only=True, wait_timeout=5)
+        assert generations(variables) == [1]
+
+        new.ctl('restore', '-y')
+        with new.root() as root, root['file'].open() as file:
+            assert file.read() == content
+        wait_for(lambda: generations(variables) == [1, 2], 'a new generation', 90)
 
 
 @pytest.mark.parametrize('grows', [False, True])
