@@ -26,7 +26,7 @@ status=0
 exit $status
 """
 CHECKS = ['1:check', '2:check', '3:check']
-END = ['1:wait', '2:wait', '3:wait', '1:status']
+END = ['1:wait', '2:wait', '3:wait', '1:backup', '2:backup', '3:backup', '1:status']
 Deploy = Callable[..., tuple[int, list[str]]]
 
 
