@@ -82,6 +82,5 @@ def await_backup(directory: str, timeout: float | None) -> None:
         elif not outcome['is_pending']:
             return
         elif waited > (timeout or BACKUP_TIMEOUT):
-            raise UsageError('the server is running, but has not begun its backup: see `neoctl'
-                             ' print summary`')
+            raise UsageError('the server is running, but has not begun its backup: see its log')
         time.sleep(PAUSE)
