@@ -61,6 +61,7 @@ def test_an_old_environment_stays_until_there_is_a_newer_python(old_python: str,
     check_python(python)
 
 
+@pytest.mark.release            # replace-zeo needs supervisor or systemd
 def test_a_site_on_an_old_python_stays_with_zeo(tmp_path: Path) -> None:
     """Without the check of Python, the bucket would stop the command."""
     python = tmp_path / 'python'
