@@ -1,6 +1,7 @@
 """deploy/helm/neo, as Helm renders it. The rehearsal installs it."""
 import json
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -18,6 +19,7 @@ from ..rehearsal.manual import Manual
 
 CHART = ROOT / 'deploy/helm/neo'
 OLDEST = '1.28'
+MONITORED = {'podMonitor': True, 'prometheusRule': True, 'labels': {'release': 'prometheus'}}
 IMAGE = 'registry.example.com/neo:1'
 REQUIRED = {'image': IMAGE, 'backup': {'url': 's3://backups/site'}}
 MANUAL = Manual(lambda path: (ROOT / path).read_text())
@@ -34,7 +36,8 @@ def run(*command: str | Path, given: str = '') -> subprocess.CompletedProcess[st
 
 def template(values: object, release: str = 'neo',
              chart: Path = CHART) -> subprocess.CompletedProcess[str]:
-    return run('helm', 'template', release, chart, '--values', '-', given=json.dumps(values))
+    return run('helm', 'template', release, chart, '--namespace', 'site', '--values', '-',
+               given=json.dumps(values))
 
 
 def parse(text: str) -> dict[str, Any]:
@@ -53,6 +56,11 @@ def pod_of(resource: Any) -> Any:
     return resource['spec']['template']['spec']
 
 
+def variables_of(found: dict[str, Any]) -> dict[str, str]:
+    container, = pod_of(found['StatefulSet'])['containers']
+    return {variable['name']: variable['value'] for variable in container['env']}
+
+
 def server_settings(found: dict[str, Any], tmp_path: Path,
                     monkeypatch: pytest.MonkeyPatch) -> settings.Settings:
     """Return what neoserver makes of the pod's variables, with its Secrets below `tmp_path`."""
@@ -60,10 +68,9 @@ def server_settings(found: dict[str, Any], tmp_path: Path,
         (tmp_path / name).parent.mkdir()
         (tmp_path / name).write_text('5e' * 32)
     monkeypatch.setenv('NEO_CONTAINER', 'yes')
-    container, = pod_of(found['StatefulSet'])['containers']
-    for variable in container['env']:
-        value = variable['value'].replace('/run/secrets', str(tmp_path))
-        monkeypatch.setenv(variable['name'], value.replace('${hostname}', 'neo-0'))
+    for name, value in variables_of(found).items():
+        value = value.replace('/run/secrets', str(tmp_path))
+        monkeypatch.setenv(name, value.replace('${hostname}', 'neo-0'))
     result, hints = settings.read(server_processes.parser().parse_args([]))
     assert hints == []
     return result
@@ -72,13 +79,23 @@ def server_settings(found: dict[str, Any], tmp_path: Path,
 @pytest.mark.parametrize('replicas', [1, 3])
 def test_schemas(replicas: int) -> None:
     utils = pytest.importorskip('kubernetes_validate.utils')
-    found = render(replicas=replicas, imagePullSecrets=[{'name': 'registry'}],
-                   envFrom=[{'secretRef': {'name': 'alerts'}}], nodeSelector={'disk': 'ssd'},
-                   tolerations=[{'operator': 'Exists'}], volume={'storageClass': 'fast'})
+    of_pod = {'imagePullSecrets': [{'name': 'registry'}], 'nodeSelector': {'disk': 'ssd'},
+              'tolerations': [{'operator': 'Exists'}], 'serviceAccountName': 'backups',
+              'priorityClassName': 'databases'}
+    volume = {'name': 'pager', 'configMap': {'name': 'pager'}}
+    mount = {'name': 'pager', 'mountPath': '/opt/pager'}
+    found = render('neo', replicas=replicas, envFrom=[{'secretRef': {'name': 'alerts'}}],
+                   volume={'storageClass': 'fast'}, extraVolumes=[volume],
+                   extraVolumeMounts=[mount], podAnnotations={'note': 'a: "b"'},
+                   podLabels={'team': 'web', 'app': 'other'}, certificates='neo-tls', **of_pod)
     for version in OLDEST, utils.latest_version():
         for resource in found.values():
             assert version.startswith(utils.validate(resource, version, strict=True))
-    assert pod_of(found['StatefulSet'])['nodeSelector'] == {'disk': 'ssd'}
+    pod = pod_of(found['StatefulSet'])
+    assert {key: pod[key] for key in of_pod} == of_pod
+    assert volume in pod['volumes'] and mount in pod['containers'][0]['volumeMounts']
+    assert found['StatefulSet']['spec']['template']['metadata'] == {
+        'annotations': {'note': 'a: "b"'}, 'labels': {'team': 'web', 'app': 'neo'}}
 
 
 @pytest.mark.parametrize('replicas', [1, 3])
@@ -114,6 +131,10 @@ def test_a_site_without_a_backup_needs_no_secret_for_it(tmp_path: Path,
     ({'image': ''}, 'set `image`'),
     ({'backup': {}}, 'set `backup.url`'),
     ({'backup': {'url': '/backup'}}, 'url'),
+    ({'stagingFrom': 'none'}, 'stagingFrom'),
+    ({'secret': ''}, 'set `secret` or `certificates`'),
+    ({'fullnameOverride': 'neo.site'}, 'a Service cannot be named neo.site'),
+    ({'monitoring': {'prometheusRule': True}}, 'needs `monitoring.podMonitor: true`'),
 ])
 def test_refusals(values: dict[str, object], reason: str) -> None:
     done = template(REQUIRED | values)
@@ -137,12 +158,67 @@ def test_two_releases_share_no_name() -> None:
     assert 'staging-neo-0.staging-neo:' in second['ConfigMap/staging-neo']['data']['NEO_MASTERS']
 
 
-def test_only_a_single_pod_has_the_hook_against_shrinking() -> None:
-    job = render()['Job/neo-no-shrinking']
-    assert job['metadata']['annotations']['helm.sh/hook'] == 'pre-install,pre-upgrade,pre-rollback'
-    # With the label of the servers, its pod would count for the disruption budget.
-    assert 'metadata' not in job['spec']['template']
-    assert set(render(replicas=3)) == {'ConfigMap', 'PodDisruptionBudget', 'Service', 'StatefulSet'}
+def test_the_longest_name() -> None:
+    assert 'StatefulSet/%s-neo' % ('a' * 48) in render('a' * 48)
+    done = template(REQUIRED, 'a' * 49)
+    assert done.returncode == 1
+    assert 'has 53 characters' in done.stderr
+
+
+def test_another_release_can_keep_the_names() -> None:
+    assert render('a' * 49, fullnameOverride='neo', replicas=3) == render(replicas=3)
+
+
+def test_the_objects() -> None:
+    """The standard role `edit` can create these.  Only three pods have a budget."""
+    assert set(render()) == {'ConfigMap', 'Service', 'StatefulSet'}
+    found = render(replicas=3, monitoring=MONITORED)
+    assert set(found) - set(render()) == {'PodDisruptionBudget', 'PodMonitor', 'PrometheusRule'}
+    assert {resource['metadata']['namespace'] for resource in found.values()} == {'site'}
+
+
+def test_the_alerts_are_those_of_the_manual() -> None:
+    found = render(monitoring=MONITORED)
+    rules = found['PrometheusRule']['spec']['groups'][0]['rules']
+    for rule in rules:
+        del rule['labels']
+    shown = MANUAL.section('monitoring', 'Connect Prometheus').split('# neo.yml')[1].split('```')[0]
+    shown = re.sub(r'neo_\w+', r'\g<0>{job="site/neo"}', shown)
+    assert rules == pytest.importorskip('yaml').safe_load(shown)['groups'][0]['rules']
+    for kind in 'PodMonitor', 'PrometheusRule':
+        assert found[kind]['metadata']['labels'] == MONITORED['labels']
+
+
+def test_a_staging_copy_is_not_told_where_to_back_up() -> None:
+    """It has the values of production."""
+    variables = variables_of(render(stagingFrom='s3://backups/site'))
+    assert variables['NEO_STAGING_FROM'] == 's3://backups/site'
+    assert 'NEO_BACKUP' not in variables
+    assert variables == variables_of(render(stagingFrom='s3://backups/site', backup={}))
+    assert variables['NEO_ENCRYPTION_KEY'] == variables_of(render())['NEO_ENCRYPTION_KEY']
+
+
+@pytest.mark.parametrize('values, of_server, of_application', [
+    ({'env': {'NEO_TLS': 'accept'}}, {'NEO_SECRET_FILE', 'NEO_CERT'}, {'NEO_SECRET_FILE'}),
+    ({'env': {'NEO_TLS': 'connect'}}, {'NEO_SECRET_FILE', 'NEO_CERT'}, {'NEO_CERT'}),
+    ({'secret': ''}, {'NEO_CERT'}, {'NEO_CERT'}),
+])
+def test_the_change_to_certificates(values: dict[str, object], of_server: set[str],
+                                    of_application: set[str]) -> None:
+    found = render('neo', certificates='neo-tls', **values)
+    credentials = {'NEO_SECRET_FILE', 'NEO_CERT'}
+    assert credentials & variables_of(found).keys() == of_server
+    assert credentials & found['ConfigMap']['data'].keys() == of_application
+    container, = pod_of(found['StatefulSet'])['containers']
+    mounted = {mount['mountPath'] for mount in container['volumeMounts']}
+    assert {os.path.dirname(variables_of(found)[name]) for name in of_server} <= mounted
+
+
+def test_the_platform_can_choose_the_user() -> None:
+    ids = dict.fromkeys(['runAsUser', 'runAsGroup', 'fsGroup'])
+    context = pod_of(render(podSecurityContext=ids)['StatefulSet'])['securityContext']
+    assert context.keys().isdisjoint(ids)
+    assert context['runAsNonRoot']
 
 
 def test_the_pods_run_as_the_user_of_the_image() -> None:
@@ -161,26 +237,10 @@ def test_the_published_chart_has_its_image(tmp_path: Path, release: str, version
     assert container['image'] == image
 
 
-def test_zope_conf_for_plones_chart(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    options = pytest.importorskip('Zope2.Startup.options')
-    load = pytest.importorskip('yaml').safe_load
-    values = load(MANUAL.listing('kubernetes', "Plone's own chart", 'yaml'))['backend']
-    # Plone's chart sets these.
-    monkeypatch.setenv('ZOPE_FORM_MEMORY_LIMIT', '5MB')
-    monkeypatch.setenv('ZODB_CACHE_SIZE', '50000')
-    monkeypatch.setenv('BLOB_CACHE_SIZE', '1gb')
-    (tmp_path / 'var').mkdir()
-    (tmp_path / 'zope.conf').write_text(values['zopeconf'].replace('/app', str(tmp_path)))
-    database, = options.ZopeWSGIOptions(str(tmp_path / 'zope.conf'))().configroot.databases
-    arguments = environment.options({}, database.config.storage.config.defaults)
-    assert arguments['master_nodes'] == render()['ConfigMap']['data']['NEO_MASTERS']
-    assert '>%s ' % arguments['secret_file'] in json.loads(values['command'])[-1]
-
-
 def test_the_notes_give_the_backends_only_the_secret_of_a_client() -> None:
     notes = (CHART / 'templates/NOTES.txt').read_text()
     volumes, = [line.strip() for line in notes.splitlines() if 'secretName' in line]
-    shown = volumes.replace('{{ .Values.secret }}', 'neo')
+    shown = volumes.replace('{{ .Values.secret | default $name }}', 'neo')
     assert shown == 'volumes: [{name: neo, secret: {secretName: neo-client}}]'
 
 

@@ -1,10 +1,24 @@
-{{/* The name of the StatefulSet, the Service and the ConfigMap: the release's, with `neo` in it. */}}
+{{/* The name of all objects. */}}
 {{- define "neo.name" -}}
-{{- if contains "neo" .Release.Name -}}
-{{ .Release.Name }}
-{{- else -}}
-{{ .Release.Name }}-neo
+{{- $name := .Release.Name -}}
+{{- if .Values.fullnameOverride -}}
+{{- $name = .Values.fullnameOverride -}}
+{{- else if not (contains "neo" $name) -}}
+{{- $name = printf "%s-neo" $name -}}
 {{- end -}}
+{{- /* Each pod gets a label of at most 63 characters, with this name and 11 more. */ -}}
+{{- if gt (len $name) 52 -}}
+{{- fail (printf "the name %s has %d characters, and Kubernetes starts no pods for more than 52: shorten the release's name, or set `fullnameOverride`" $name (len $name)) -}}
+{{- end -}}
+{{- if not (regexMatch "^[a-z]([-a-z0-9]*[a-z0-9])?$" $name) -}}
+{{- fail (printf "a Service cannot be named %s: begin with a letter, and use only a-z, 0-9 and hyphens, in the release's name or in `fullnameOverride`" $name) -}}
+{{- end -}}
+{{ $name }}
+{{- end -}}
+
+{{- define "neo.metadata" -}}
+name: {{ include "neo.name" . }}
+namespace: {{ .Release.Namespace | quote }}
 {{- end -}}
 
 {{- define "neo.image" -}}
@@ -20,61 +34,92 @@
 {{ join " " $masters }}
 {{- end -}}
 
+{{/* The variables for the certificate in this directory. */}}
+{{- define "neo.certificateVariables" -}}
+NEO_CA: {{ . }}/ca.crt
+NEO_CERT: {{ . }}/tls.crt
+NEO_KEY: {{ . }}/tls.key
+{{- end -}}
+
 {{/*
 The variables of an application. They name three masters even while there is one, so that the
 applications need no change when the site grows. A request must outlast the restart of a single pod,
 whose old address then stays in DNS caches for up to 30 s.
+
+With NEO_TLS=accept, the change to certificates has only begun, and some pods may not have theirs.
 */}}
 {{- define "neo.applicationVariables" -}}
-NEO_CLUSTER: {{ get (.Values.env | default dict) "NEO_CLUSTER" | default "main" | quote }}
+{{- $env := .Values.env | default dict -}}
+NEO_CLUSTER: {{ get $env "NEO_CLUSTER" | default "main" | quote }}
 NEO_MASTERS: {{ include "neo.masters" (dict "name" (include "neo.name" .) "count" 3) }}
+{{- if and .Values.certificates (ne (get $env "NEO_TLS") "accept") }}
+{{ include "neo.certificateVariables" "/run/secrets/neo" }}
+{{- else }}
 NEO_SECRET_FILE: /run/secrets/neo/secret
+{{- end }}
 NEO_WAIT_TIMEOUT: 60s
 {{- end -}}
 
 {{- define "neo.serverVariables" -}}
 {{- $name := include "neo.name" . -}}
+{{- if not (or .Values.secret .Values.certificates) -}}
+{{- fail "set `secret` or `certificates`: otherwise any pod could read and change the database" -}}
+{{- end -}}
 NEO_ADVERTISE: ${hostname}.{{ $name }}
 NEO_MASTERS: {{ include "neo.masters" (dict "name" $name "count" .Values.replicas) }}
+NEO_HTTP: "[::]"
+{{- if .Values.secret }}
 NEO_SECRET_FILE: /run/secrets/neo/secret
-NEO_HTTP: 0.0.0.0
-{{- if include "neo.hasBackup" . }}
+{{- end }}
+{{- if .Values.certificates }}
+{{ include "neo.certificateVariables" "/run/secrets/neo-certificates" }}
+{{- end }}
+{{- if .Values.stagingFrom }}
+NEO_STAGING_FROM: {{ .Values.stagingFrom | quote }}
+{{- else if include "neo.usesBucket" . }}
 NEO_BACKUP: {{ .Values.backup.url | quote }}
+{{- end }}
+{{- if include "neo.usesBucket" . }}
 NEO_ENCRYPTION_KEY: /run/secrets/neo-backup/backup.key
 AWS_CONFIG_FILE: /run/secrets/neo-backup/backup-aws.conf
 {{- end }}
 {{- end -}}
 
-{{- define "neo.hasBackup" -}}
-{{- $url := required "set `backup.url` to s3://BUCKET/PREFIX, or to `none` for a site without a backup" .Values.backup.url -}}
+{{/* Whether the pods write a backup, or start from one. */}}
+{{- define "neo.usesBucket" -}}
+{{- $url := .Values.stagingFrom | default .Values.backup.url -}}
+{{- $_ := required "set `backup.url` to s3://BUCKET/PREFIX, or to `none` for a site without a backup" $url -}}
 {{- if ne $url "none" }}yes{{ end -}}
 {{- end -}}
 
-{{/* Why a release with fewer pods is refused. Takes the name of a claim that would be left out. */}}
-{{- define "neo.wouldShrink" -}}
-this would shrink the site, because the claim {{ . }} belongs to a pod that would no longer run. Nothing was changed. Keep `replicas: 3`
-{{- end -}}
-
-{{/* What the `restricted` profile asks of a pod, and the values that place it. */}}
-{{- define "neo.podSettings" -}}
-# Otherwise each service whose name begins with `neo` would add NEO_* variables.
-enableServiceLinks: false
-securityContext:
-  runAsNonRoot: true
-  runAsUser: 1000
-  runAsGroup: 1000
-  fsGroup: 1000
-  fsGroupChangePolicy: OnRootMismatch
-  seccompProfile: {type: RuntimeDefault}
-{{- range $key := list "imagePullSecrets" "nodeSelector" "tolerations" }}
-{{- with get $.Values $key }}
-{{ $key }}: {{ toJson . }}
+{{/* The Secrets of a pod: the name of each volume, with its directory and its Secret. */}}
+{{- define "neo.secrets" -}}
+{{- with .Values.secret }}
+secret: {directory: neo, name: {{ quote . }}}
 {{- end }}
+{{- with .Values.certificates }}
+certificates: {directory: neo-certificates, name: {{ quote . }}}
+{{- end }}
+{{- if include "neo.usesBucket" . }}
+backup: {directory: neo-backup, name: {{ quote .Values.backup.secret }}}
 {{- end }}
 {{- end -}}
 
-{{- define "neo.containerSecurity" -}}
-allowPrivilegeEscalation: false
-readOnlyRootFilesystem: true
-capabilities: {drop: [ALL]}
+{{/*
+Kubernetes refuses a change of the claims' template, and does not say which value caused it.
+`lookup` finds nothing under `helm template`.
+*/}}
+{{- define "neo.checkVolume" -}}
+{{- $name := include "neo.name" . -}}
+{{- with lookup "apps/v1" "StatefulSet" .Release.Namespace $name -}}
+{{- $claim := (first .spec.volumeClaimTemplates).spec -}}
+{{- $size := $claim.resources.requests.storage -}}
+{{- $class := $claim.storageClassName | default "" -}}
+{{- $wanted := $.Values.volume.size -}}
+{{- /* Kubernetes stores 1024Gi as 1Ti, and 1.5Gi as 1536Mi, so only equal units can be compared. */ -}}
+{{- $hasSameUnit := eq (regexFind "[A-Za-z]*$" $size) (regexFind "[A-Za-z]*$" $wanted) -}}
+{{- if or (and $hasSameUnit (ne $size $wanted)) (ne $class ($.Values.volume.storageClass | default "")) -}}
+{{- fail (printf "Kubernetes cannot change `volume` in a StatefulSet, and nothing was changed. Run `kubectl --namespace %s delete statefulset %s --cascade=orphan`, which leaves the pods running, and upgrade again. See \"Enlarge the volumes\" in docs/kubernetes.md" $.Release.Namespace $name) -}}
+{{- end -}}
+{{- end -}}
 {{- end -}}

@@ -1,10 +1,11 @@
-{{- $name := include "neo.name" . -}}
-# A single pod may be evicted too: a budget that forbade it would block each drain of its node.
+{{- /* A budget for a single pod would block each drain of its node while that pod is not ready. */ -}}
+{{- if gt (int .Values.replicas) 1 -}}
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
-  name: {{ $name }}
+  {{- include "neo.metadata" . | nindent 2 }}
 spec:
   maxUnavailable: 1
   selector:
-    matchLabels: {app: {{ $name }}}
+    matchLabels: {app: {{ include "neo.name" . }}}
+{{- end }}

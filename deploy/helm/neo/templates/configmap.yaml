@@ -2,6 +2,6 @@
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: {{ include "neo.name" . }}
+  {{- include "neo.metadata" . | nindent 2 }}
 data:
   {{- include "neo.applicationVariables" . | nindent 2 }}

@@ -2,7 +2,7 @@
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ $name }}
+  {{- include "neo.metadata" . | nindent 2 }}
   labels: {app: {{ $name }}}
 spec:
   clusterIP: None

@@ -1,9 +1,11 @@
 {{- $name := include "neo.name" . -}}
 {{- $variables := include "neo.serverVariables" . | fromYaml -}}
+{{- $secrets := include "neo.secrets" . | fromYaml -}}
+{{- include "neo.checkVolume" . -}}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
-  name: {{ $name }}
+  {{- include "neo.metadata" . | nindent 2 }}
 spec:
   serviceName: {{ $name }}
   replicas: {{ .Values.replicas }}
@@ -14,9 +16,21 @@ spec:
     matchLabels: {app: {{ $name }}}
   template:
     metadata:
-      labels: {app: {{ $name }}}
+      labels: {{ merge (dict "app" $name) (.Values.podLabels | default dict) | toJson }}
+      {{- with .Values.podAnnotations }}
+      annotations: {{ toJson . }}
+      {{- end }}
     spec:
-      {{- include "neo.podSettings" . | nindent 6 }}
+      # Otherwise each service whose name begins with `neo` would add NEO_* variables.
+      enableServiceLinks: false
+      {{- with .Values.podSecurityContext }}
+      securityContext: {{ toJson . }}
+      {{- end }}
+      {{- range $key := list "imagePullSecrets" "nodeSelector" "tolerations" "serviceAccountName" "priorityClassName" }}
+      {{- with get $.Values $key }}
+      {{ $key }}: {{ toJson . }}
+      {{- end }}
+      {{- end }}
       automountServiceAccountToken: false
       terminationGracePeriodSeconds: 60
       affinity:
@@ -61,23 +75,27 @@ spec:
             preStop:
               exec: {command: [sleep, "5"]}
           resources: {{ toJson .Values.resources }}
-          securityContext:
-            {{- include "neo.containerSecurity" . | nindent 12 }}
+          {{- with .Values.securityContext }}
+          securityContext: {{ toJson . }}
+          {{- end }}
           volumeMounts:
             - {name: data, mountPath: /var/lib/neo}
             - {name: tmp, mountPath: /var/tmp}
-            - {name: secret, mountPath: /run/secrets/neo, readOnly: true}
-            {{- if include "neo.hasBackup" . }}
-            - {name: backup, mountPath: /run/secrets/neo-backup, readOnly: true}
+            {{- range $volume, $secret := $secrets }}
+            - {name: {{ $volume }}, mountPath: /run/secrets/{{ $secret.directory }}, readOnly: true}
+            {{- end }}
+            {{- range .Values.extraVolumeMounts }}
+            - {{ toJson . }}
             {{- end }}
       volumes:
         - name: tmp
           emptyDir: {}
-        - name: secret
-          secret: {secretName: {{ .Values.secret | quote }}, defaultMode: 288}   # 0440
-        {{- if include "neo.hasBackup" . }}
-        - name: backup
-          secret: {secretName: {{ .Values.backup.secret | quote }}, defaultMode: 288}
+        {{- range $volume, $secret := $secrets }}
+        - name: {{ $volume }}
+          secret: {secretName: {{ quote $secret.name }}, defaultMode: 288}   # 0440
+        {{- end }}
+        {{- range .Values.extraVolumes }}
+        - {{ toJson . }}
         {{- end }}
   volumeClaimTemplates:
     - metadata:
