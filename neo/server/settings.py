@@ -247,7 +247,7 @@ def _complete(values: dict[str, Any]) -> Settings:
     directory = os.path.abspath(directory)
     if not (values['cluster'] or control.is_container()):
         raise UsageError('outside a container, each site needs a name of its own: give it with -c')
-    bind, host = _addresses(values['bind'], values['advertise'])
+    bind, host = _addresses(values['bind'], values['advertise'], values['http'])
     http = parse(values['http'] or '127.0.0.1', bind[1] + TO_PAGE)
     credentials = {key: os.path.abspath(values[key]) for key in sources.CREDENTIALS if values[key]}
     if values['tls']:
@@ -258,9 +258,9 @@ def _complete(values: dict[str, Any]) -> Settings:
                     values['log-format'] == JSON, bool(values['verbose']))
 
 
-def _addresses(bind: str | None, advertise: str | None) -> tuple[Address, str]:
+def _addresses(bind: str | None, advertise: str | None, http: str | None) -> tuple[Address, str]:
     """Return the address on which the master listens, and the host that others connect to."""
-    bound, port = parse(bind or _default_bind(advertise), 0)
+    bound, port = parse(bind or _default_bind(advertise, http), 0)
     if not port and not control.is_container():
         raise UsageError('outside a container, each site needs a port of its own: give it with'
                          ' --bind, such as 127.0.0.1:10100')
@@ -282,10 +282,13 @@ def _addresses(bind: str | None, advertise: str | None) -> tuple[Address, str]:
     return (bound, port), host
 
 
-def _default_bind(advertise: str | None) -> str:
-    """Where IPv4 works, IPv6 stays closed: a firewall may cover only one of them."""
+def _default_bind(advertise: str | None, http: str | None) -> str:
+    """Where IPv4 works, IPv6 stays closed, because a firewall may cover only one of them.  An
+    operator who opens the status page to both has decided otherwise."""
     if not advertise:
         return '127.0.0.1'
+    if http and parse(http, 0)[0] == '::':
+        return '[::]'
     if has_only_ipv6() or (advertise.startswith('[') and has_ipv6()):
         return '[::]'
     return '0.0.0.0'

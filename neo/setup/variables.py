@@ -14,7 +14,7 @@ ASSIGNMENT = re.compile(r'''([A-Za-z_]\w*)=(?:([\w@%+=:,./\[\]-]*)|'([^']*)'|"([
                         re.ASCII)
 REQUIRED = 'NEO_CLUSTER', 'NEO_MASTERS', 'NEO_BIND', 'NEO_DIR'
 NAME = re.compile(r'[^\W_][\w.-]{0,63}', re.ASCII)
-LOOPBACK = {'0.0.0.0': '127.0.0.1', '::': '::1'}
+LOOPBACK = {'0.0.0.0': '127.0.0.1', '::': '127.0.0.1'}
 
 
 @dataclass(frozen=True)

@@ -7,7 +7,7 @@ from typing import Any
 
 Address = tuple[str, int]               # a host name or IP address, and a port
 Candidates = list[tuple[int, Any]]      # (family, socket address)
-LOOPBACK = {'0.0.0.0': '127.0.0.1', '::': '::1'}
+LOOPBACK = {'0.0.0.0': '127.0.0.1', '::': '127.0.0.1'}  # IPv6 may be disabled
 OWN_NODES = 'NEOSERVER_NODES'           # a variable, so that workers inherit it
 
 

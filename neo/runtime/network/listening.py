@@ -20,9 +20,12 @@ class ListenError(Exception):
 
 def listen(host: str, port: int) -> tuple[list[socket.socket], int]:
     """Return `(listening sockets, port)`, with one socket per address of `host`.  Port 0 picks a
-    free port.  Raise ListenError on failure."""
+    free port.  `::` stands for all addresses of both families.  Raise ListenError on failure."""
     try:
         candidates = resolve((host, port), socket.AI_PASSIVE)
+        if host == '::':
+            # One socket for both would depend on a sysctl, and fail in a kernel without IPv6.
+            candidates += resolve(('0.0.0.0', port), socket.AI_PASSIVE)
         # A port that is free on one address may be in use on the next.
         for _ in range(0 if port else 2):
             with suppress(OSError):

@@ -5,10 +5,12 @@ import os
 import subprocess
 import sys
 from collections.abc import Callable, Iterator
+from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
 
+from ..daemons import wait_for
 from ..needs import need, need_program, need_root
 from .servers import TIMEOUT, Server, make_silent
 
@@ -168,12 +170,17 @@ def test_another_secret_is_named(new_server: NewServer, tmp_path: Path) -> None:
 
 
 # -- a share that cannot sync directories ---------------------------------------------------------
-def failing_directory_syncs(directory: Path, code: int) -> list[str]:
+def preloading(directory: Path, name: str) -> str:
+    """Compile this C file.  Return the variable with which a program loads it."""
     need_program('cc')
-    library = directory / 'no_directory_sync.so'
-    source = Path(__file__).with_name('no_directory_sync.c')
+    library = directory / (name + '.so')
+    source = Path(__file__).with_name(name + '.c')
     subprocess.run(['cc', '-shared', '-fPIC', '-o', library, source], check=True)
-    return ['env', 'LD_PRELOAD=%s' % library, 'SYNC_ERRNO=%d' % code]
+    return 'LD_PRELOAD=%s' % library
+
+
+def failing_directory_syncs(directory: Path, code: int) -> list[str]:
+    return ['env', preloading(directory, 'no_directory_sync'), 'SYNC_ERRNO=%d' % code]
 
 
 @pytest.mark.parametrize('code', [errno.EINVAL,
@@ -262,3 +269,76 @@ def test_a_name_with_only_ipv6_beside_ipv4(on_ipv6: Server) -> None:
         on_ipv6.start()
         assert 'committed' in backend(on_ipv6, MASTERS='neo')
         on_ipv6.stop()
+
+
+PROBE = '''
+import sys, urllib.request
+opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+print(opener.open('http://%s:9998/up-to-date' % sys.argv[1]).read().decode().strip())
+'''
+
+
+def wait_ready(server: Server, host: str) -> None:
+    """Ask as the kubelet does: at an address of the pod."""
+    def is_ready() -> bool:
+        done = subprocess.run([*server.wrapper, sys.executable, '-c', PROBE, host],
+                              capture_output=True, text=True)
+        return done.stdout == 'ok\n'
+    wait_for(is_ready, 'the probe of %s succeeds' % host, TIMEOUT, interval=.3)
+
+
+@pytest.mark.release
+@pytest.mark.parametrize('ipv6', ['disabled', 'absent'])
+def test_all_addresses_of_a_machine_without_ipv6(on_ipv6: Server, tmp_path: Path,
+                                                 ipv6: str) -> None:
+    add_ipv4(on_ipv6, '10.83.0.1/24')
+    (tmp_path / 'hosts').write_text('127.0.0.1 localhost\n10.83.0.1 neo\n')
+    subprocess.run([*on_ipv6.wrapper, 'sh', '-c',
+                    'echo 1 > /proc/sys/net/ipv6/conf/all/disable_ipv6'], check=True)
+    if ipv6 == 'absent':
+        on_ipv6.wrapper += ['env', preloading(tmp_path, 'no_ipv6')]
+    on_ipv6.variables['HTTP'] = '[::]'
+    on_ipv6.start().wait_status('not backed up')
+    wait_ready(on_ipv6, '10.83.0.1')
+    assert 'committed' in backend(on_ipv6, MASTERS='neo')
+    assert on_ipv6.run('neoserver', '--health') == 'healthy\n'
+
+
+@pytest.mark.release
+@pytest.mark.parametrize('has_ipv4', [False, True])
+def test_three_pods_whose_names_have_only_ipv6(on_ipv6: Server, new_server: NewServer,
+                                               tmp_path: Path, has_ipv4: bool) -> None:
+    """The network of `on_ipv6` is that of their machine, which runs the application."""
+    numbers = 1, 2, 3
+    (tmp_path / 'hosts').write_text(''.join('fd01::%d neo%d\n' % (n, n) for n in numbers))
+    masters = 'neo1 neo2 neo3'
+
+    def run(server: Server, script: str) -> None:
+        subprocess.run([*server.wrapper, 'sh', '-ec', script], check=True)
+
+    run(on_ipv6, 'ip link add pods type bridge; ip link set pods up;'
+        ' ip address add fd01::9/64 dev pods nodad; ip address add 10.83.0.9/24 dev pods')
+    with ExitStack() as stack:
+        pods = []
+        for number in numbers:
+            holder = stack.enter_context(subprocess.Popen(
+                [*on_ipv6.wrapper, 'unshare', '--net', 'sh', '-c', 'echo ready && exec cat'],
+                stdin=subprocess.PIPE, stdout=subprocess.PIPE))
+            assert holder.stdout and holder.stdout.readline() == b'ready\n'
+            pod = new_server('pod%d' % number, BIND=None, HTTP='[::]', ADVERTISE='neo%d' % number,
+                             MASTERS=masters, SECRET_FILE=on_ipv6.variables['SECRET_FILE'])
+            pod.wrapper = ['nsenter', '--net', '--mount', '--target', str(holder.pid)]
+            run(on_ipv6, f'ip link add pod{number} type veth peer name eth0 netns {holder.pid};'
+                f' ip link set pod{number} master pods up')
+            run(pod, 'ip link set lo up; ip link set eth0 up;'
+                f' ip address add fd01::{number}/64 dev eth0 nodad')
+            if has_ipv4:
+                run(pod, f'ip address add 10.83.0.{number}/24 dev eth0')
+            pods.append(pod.start())
+        assert 'committed' in backend(on_ipv6, MASTERS=masters)
+        for number, pod in zip(numbers, pods, strict=True):
+            wait_ready(on_ipv6, '[fd01::%d]' % number)
+            if has_ipv4:
+                wait_ready(on_ipv6, '10.83.0.%d' % number)
+            assert pod.run('neoserver', '--health') == 'healthy\n'
+        wait_for(lambda: 'any 1 machine' in pods[0].ctl('print', 'summary'), 'the copies')
