@@ -63,6 +63,8 @@ def lose_a_volume(site: Site) -> None:
         site.wait_for_servers()
         site.follow(REPLACE, 2)
         site.expect_ok()
+    size = site.kubernetes.get('pvc/data-neo-1')['spec']['resources']['requests']['storage']
+    expect(size == site.values['volume']['size'], 'the new claim has ' + size)
     site.kubernetes.type(site.lab.manual.quoted(PAGE, REPLACE, 'kubectl exec'))
     # Without another pod, some objects are only on the new volume.
     other = site.kubernetes.node_of('neo-2')

@@ -5,16 +5,21 @@ from collections.abc import Callable
 
 from ..lab import Lab
 from ..mishaps import expect
-from . import accidents, changes, restores
+from . import accidents, changes, restores, tenant, upkeep
 from .cluster import open_kubernetes
 from .site import Site
 
 STEPS: dict[str, Callable[[Site], None]] = {
     'install': changes.install,
     'update-one': changes.update,
+    'bucket-key': upkeep.rotate_bucket_key,
+    'tenant': tenant.install,
     'grow': changes.grow,
     'shrink': changes.try_to_shrink,
     'update': changes.update,
+    'enlarge': upkeep.enlarge,
+    'prometheus': upkeep.monitor,
+    'secret': upkeep.rotate_secret,
     'drain': changes.drain,
     'power': accidents.cut_power,
     'cut-off': accidents.cut_off_the_writer,
@@ -23,6 +28,7 @@ STEPS: dict[str, Callable[[Site], None]] = {
     'two-volumes': restores.lose_two_volumes,
     'everything': restores.lose_everything,
     'reinstall': changes.reinstall,
+    'certificates': upkeep.use_certificates,
 }
 ALWAYS = {'install', 'grow'}
 
