@@ -30,8 +30,7 @@ DEFAULTS = {'name': USUAL_CLUSTER}      # `<NEOStorage>` has no default for it
 # Plone's image has this variable.  A site sets it for its move to NEO.
 RELSTORAGE_READ_ONLY = 'RELSTORAGE_READ_ONLY'
 REPEAT_MOVE = 'Repeat it until it reports that the cluster has all transactions'
-FINISH_MOVE = ('Keep RELSTORAGE_DSN until the migration reports that the cluster has all'
-               ' transactions')
+FINISH_MOVE = '%s until the migration reports that the cluster has all transactions'
 ALLOW_STAGING = 'allow-staging'         # the only key that `<NEOStorage>` does not have
 IS_STAGING = ('the application cannot start, because the cluster at %s is marked as a staging copy.'
               ' If this application is for staging, set NEO_ALLOW_STAGING=yes. Production must not'
@@ -95,17 +94,20 @@ def check_has_site(storage: Storage, environment: Mapping[str, str]) -> None:
     """Refuse a cluster to which the site has not finished moving.  Zope commits when it starts,
     which would fork the site.  A container that fails to start replaces no running one."""
     read_only = environment.get(RELSTORAGE_READ_ONLY, '').strip().lower()
+    finish_move = FINISH_MOVE % 'Keep RELSTORAGE_DSN'
+    if environment.get('USE_NEO'):      # Plone's chart always sets the other variable
+        finish_move = FINISH_MOVE % 'Keep USE_NEO off'
     report = storage.internals.ask(DescribeSite()).report
     # Without that variable, the site may have gone live on this data long ago.
     if incomplete_in(report) is Incomplete.MIGRATION and (read_only or ends_with_import(storage)):
         raise NEOStorageError('the application cannot start, because the migration into the cluster'
                               ' has not finished. %s. %s'
-                              % (FINISH_MOVE if read_only else REPEAT_MOVE, ACCEPT))
+                              % (finish_move if read_only else REPEAT_MOVE, ACCEPT))
     if read_only in ('1', 'true', 'yes', 'on') and not report.last_tid:
         raise NEOStorageError('the application cannot start, because the cluster is empty, and %s'
                               ' says that the site comes from RelStorage. %s. To begin a new site'
                               ' instead, remove that variable'
-                              % (RELSTORAGE_READ_ONLY, FINISH_MOVE))
+                              % (RELSTORAGE_READ_ONLY, finish_move))
 
 
 def with_variables(refusal: str, cluster: str) -> str:

@@ -5,12 +5,14 @@ service runs this before each start.  Unlike `neoctl install --zope`, it needs n
 running cluster, and does not wait for the previous database.
 
 With --environment, it is a step of a Dockerfile: the containers name the cluster in variables.
+In Plone's image, it then also makes the entry script obey USE_NEO.
 """
 import sys
 from argparse import ArgumentParser
 
 from ...configuration.conf_syntax import UsageError
 from ...runtime.system.output import program
+from ...setup.install.plone_entrypoint import add_switch, entrypoint_of
 from ...setup.install.zope import ZopeConf
 from ...setup.paths import CLUSTER, STORAGE_CONF
 
@@ -32,6 +34,16 @@ def switch_to_environment(path: str) -> None:
             print('note: ' + note)
 
 
+def switch_entrypoint(zope_conf: str) -> None:
+    script = entrypoint_of(zope_conf)
+    try:
+        if add_switch(script):
+            print('%s now obeys USE_NEO' % script)
+    except (UsageError, OSError) as error:
+        # Only Plone's chart needs that variable, so the image is still of use.
+        print('note: %s ignores USE_NEO: %s. Run this step as root' % (script, error))
+
+
 @program('switch_zope')
 def main(arguments: list[str] | None = None) -> int:
     parser = ArgumentParser('switch_zope', description='Switch a zope.conf to the cluster.')
@@ -44,6 +56,7 @@ def main(arguments: list[str] | None = None) -> int:
     try:
         if options.environment:
             switch_to_environment(options.path)
+            switch_entrypoint(options.path)
         else:
             switch(options.path, options.cluster)
     except (UsageError, OSError) as error:

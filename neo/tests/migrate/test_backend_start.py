@@ -52,6 +52,10 @@ def test_each_stage_of_a_move(cluster: Cluster, tmp_path: Path,
     monkeypatch.setenv(VARIABLE, 'on')
     with pytest.raises(NEOStorageError, match='the cluster is empty'):
         start()
+    with monkeypatch.context() as under_plones_chart:
+        under_plones_chart.setenv('USE_NEO', 'on')
+        with pytest.raises(NEOStorageError, match='Keep USE_NEO off until'):
+            start()
     migrate(cluster, tmp_path)
     for value in 'on', '':
         monkeypatch.setenv(VARIABLE, value)

@@ -40,7 +40,8 @@ export CLIENT_HOME=/data/$HOSTNAME
 export ZODB_CACHE_SIZE=${ZODB_CACHE_SIZE-50000}
 export ZOPE_FORM_MEMORY_LIMIT=${ZOPE_FORM_MEMORY_LIMIT-4MB}
 export SECURITY_POLICY_IMPLEMENTATION=${SECURITY_POLICY_IMPLEMENTATION-C}
-install -d -o plone -g plone /data/{filestorage,blobstorage} $CLIENT_HOME
+install -d -o plone -g plone /data/{filestorage,blobstorage,cache} $CLIENT_HOME
+[ $UID != 0 ] || as_plone='gosu plone'
 file=zope.conf
 if [ "${RELSTORAGE_DSN+set}" ]; then
     file=relstorage.conf
@@ -50,11 +51,14 @@ if [ "${RELSTORAGE_DSN+set}" ]; then
     export RELSTORAGE_CREATE_SCHEMA=${RELSTORAGE_CREATE_SCHEMA-true}
     export RELSTORAGE_SHARED_BLOB_DIR=${RELSTORAGE_SHARED_BLOB_DIR-false}
     export RELSTORAGE_BLOB_CACHE_SIZE=${RELSTORAGE_BLOB_CACHE_SIZE-100mb}
+elif [ "${ZEO_ADDRESS+set}" ]; then
+    file=zeo.conf
 fi
 case $1 in
-    start) exec gosu plone /app/bin/runwsgi -v etc/zope.ini config_file=$file;;
-    create-site) exec gosu plone /app/bin/python scripts/create_site.py etc/$file;;
-    console) exec gosu plone /app/bin/zconsole debug etc/$file;;
+    start) exec $as_plone /app/bin/runwsgi -v etc/zope.ini config_file=$file;;
+    create-site) exec $as_plone /app/bin/python scripts/create_site.py etc/$file;;
+    console) exec $as_plone /app/bin/zconsole debug etc/$file;;
+    run) exec $as_plone /app/bin/zconsole run etc/$file "${@:2}";;
     *) exec "$@";;
 esac
 '''
