@@ -50,6 +50,6 @@ def test_a_destructive_block_stops_at_a_failure(page: str) -> None:
 
 def test_no_values_for_plones_charts_remove_the_old_database() -> None:
     """Helm deletes a site's PostgreSQL, and then its volumes, once these keys say it is unused."""
-    values = text('kubernetes.md').partition("\n### Plone's own chart")[2].partition('\n## ')[0]
+    values = text('kubernetes.md').partition('\n### Prepare Plone')[2].partition('\n### ')[0]
     assert 'NEO_MASTERS' in values
     assert not re.search(r'^(postgresql|storage):', values, re.M)

@@ -45,7 +45,7 @@ NOT_FOLLOWED = {'_identify_storage', '_text', 'how_to_return', 'why_not_together
 # The beginnings of texts that are only a part of a message, or that no application receives.
 NOT_REFUSALS = (
     'To accept the data as', 'Keep RELSTORAGE_DSN', 'Repeat it until', ', with its disk mounted',
-    'Keep USE_NEO off', 'until the migration reports',
+    'Keep USE_NEO off', '%s until the migration',
     '. A return to the earlier', 'They are ', 'give the server its backup', ' (if all addresses',
     'is not among the masters', 'is not listed by the master', 'this is a master of cluster',
     'a reader accepts only', 'a storage accepts only', 'a client has to get its id',
