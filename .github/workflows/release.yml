@@ -65,6 +65,7 @@ jobs:
           - rehearsal PARTS=stack-compose
           - rehearsal PARTS=swarm
           - rehearsal PARTS=kubernetes
+          - rehearsal PARTS=kubernetes-move
           - rehearsal PARTS=systemd
           - rehearsal PARTS=zeo-pip
           - rehearsal PARTS=zeo-systemd

@@ -32,6 +32,7 @@ PARTS = {
     'stack-compose': 'stack.story:under_compose',
     'swarm': 'swarm.story:rehearse',
     'kubernetes': 'kubernetes.story:rehearse',
+    'kubernetes-move': 'kubernetes.move.story:rehearse',
     'systemd': 'systemd:rehearse',
     'zeo-pip': 'zeo_pip:rehearse',
     'zeo-systemd': 'zeo_systemd:rehearse',

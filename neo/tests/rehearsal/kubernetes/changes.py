@@ -4,18 +4,14 @@ import json
 import yaml
 
 from ..mishaps import expect
-from .site import INSTALL, PAGE, PODS, Site
+from .site import PAGE, PODS, Site
 
 GROW, UPDATE, DRAIN = 'Grow to three pods', 'Update', 'Drain a node'
 SHRINKING = 'this would shrink the site'
 
 
 def install(site: Site) -> None:
-    site.follow(INSTALL)
-    site.save()
-    site.write_credentials()
-    printed = site.follow(INSTALL, 1)
-    expect('RUNNING' in printed, 'the site is not running')
+    printed = site.install()
     backend = yaml.safe_load(site.lab.manual.listing(PAGE, 'Connect the backends', 'yaml'))
     container, = backend['containers']
     for key, value in [('envFrom', container['envFrom']), ('volumes', backend['volumes']),

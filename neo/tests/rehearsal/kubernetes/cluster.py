@@ -43,9 +43,9 @@ done
 
 class Kubernetes:
     """`workstation` has Podman, kubectl, Helm, and a checkout in its home directory. `nodes` are
-    the three that take pods. The namespace enforces the `restricted` profile."""
+    those that take pods. The namespace enforces the `restricted` profile."""
 
-    def __init__(self, lab: Lab) -> None:
+    def __init__(self, lab: Lab, node_count: int) -> None:
         lab.substitute("one machine has Kubernetes' control plane and DNS, the registry, the bucket"
                        ' and the application, and does not fail by itself')
         lab.substitute('each node has %d local volumes, instead of a provisioner' % len(VOLUMES))
@@ -53,9 +53,12 @@ class Kubernetes:
         self._plane = ControlPlane(lab)
         self.bucket = self._plane.bucket
         self.control = Node(lab, control_plane.NAME, self._plane.disks)
-        self.nodes = {name: Node(lab, name, {}) for name in node.NAMES if name != self.control.name}
+        self.nodes = {name: Node(lab, name, {}) for name in node.NAMES[1:node_count + 1]}
         self._all_nodes = [self.control, *self.nodes.values()]
-        self.workstation = Podman(lab, [programs.from_conda()]).machine
+        self.podman = Podman(lab, [programs.from_conda()])
+        self.workstation = self.podman.machine
+        self.workstation.write('/etc/containers/containers.conf.d/lab.conf',
+                               '[engine]\ncompression_level = 1\n')       # for faster pushes
         self.workstation.write('/etc/containers/registries.conf.d/lab.conf',
                                '[[registry]]\nlocation = "%s"\ninsecure = true\n' % REGISTRY)
         for machine in self.workstation, *(each.machine for each in self._all_nodes):
@@ -171,8 +174,8 @@ def _application_pod(image: str) -> object:
 
 
 @contextmanager
-def open_kubernetes(lab: Lab) -> Iterator[Kubernetes]:
-    kubernetes = Kubernetes(lab)
+def open_kubernetes(lab: Lab, node_count: int = 3) -> Iterator[Kubernetes]:
+    kubernetes = Kubernetes(lab, node_count)
     try:
         yield kubernetes
     except Exception:

@@ -40,6 +40,15 @@ class Site:
             'ACCESS_KEY': STORE_USER, 'SECRET_KEY': STORE_PASSWORD})
         self.kubernetes.workstation.write('backup-aws.conf', text)
 
+    def install(self) -> str:
+        """Return what the commands have printed."""
+        self.follow(INSTALL)
+        self.save()
+        self.write_credentials()
+        printed = self.follow(INSTALL, 1)
+        expect('RUNNING' in printed, 'the site is not running')
+        return printed
+
     def command(self, heading: str, start: str, number: int = 0) -> str:
         """Return the command that begins with `start` in a block of the page."""
         command, = [command for command in self.lab.manual.block(PAGE, heading, number)

@@ -3,12 +3,12 @@ from the backup, as docs/investigate.md says."""
 import base64
 import math
 import re
-import shlex
 import time
 
 from ..lab import wait_until
+from ..manual import Manual
 from ..mishaps import expect
-from ..terminal import DIALOG, KEYBOARD, time_argument
+from ..terminal import at_python_prompt, time_argument
 from ..traffic import Traffic, file_data
 from .site import Site
 
@@ -20,17 +20,16 @@ CONFLICTS = 'troubleshooting', 'Find out what conflicts'
 IDENTIFY = 'troubleshooting', 'Identify an object'
 EXAMPLE_TID = '0x041ac49a2f0c1e00'
 EXAMPLE_TIME = "'2026-12-19 22:00 +01:00'"
-PROMPT = '>>> '
 CONTENT = file_data(1)
 
 
 def investigate(site: Site, traffic: Traffic) -> None:
     manual = site.lab.manual
-    _add_folder(traffic)
+    add_folder(traffic)
     from_history = manual.listing(PAGE, RECOVER, 'python')
     tid = _delete_folder(site, traffic)
     _enter(site, from_history.replace(EXAMPLE_TID, tid))
-    _expect_folder(traffic)
+    expect_folder(traffic)
 
     evening = math.ceil(time.time())
     # A time includes the whole of its second.
@@ -47,11 +46,11 @@ def investigate(site: Site, traffic: Traffic) -> None:
     site.type(*manual.block(PAGE, FROM_BACKUP, 1))
     _enter(site, manual.listing(PAGE, FROM_BACKUP, 'python'))
     site.type(*manual.block(PAGE, FROM_BACKUP, 2))
-    _expect_folder(traffic)
+    expect_folder(traffic)
     _look_around(site)
 
 
-def _add_folder(traffic: Traffic) -> None:
+def add_folder(traffic: Traffic) -> None:
     request = traffic.ledger.request
     file = {'data': base64.b64encode(CONTENT).decode(), 'encoding': 'base64', 'filename': 'a.bin'}
     traffic.call(
@@ -65,13 +64,17 @@ def _delete_folder(site: Site, traffic: Traffic) -> str:
     traffic.call(lambda: traffic.ledger.request('DELETE', '/news', {}))
     search = site.lab.manual.block(PAGE, WHO)
     log = site.type(*site.lab.adapt(search, {'2026-12-30': '2020-01-01'}))
-    description = site.lab.manual.quoted(PAGE, WHO, '/Plone/news/')
+    return find_deletion(site.lab.manual, log)
+
+
+def find_deletion(manual: Manual, log: str) -> str:
+    description = manual.quoted(PAGE, WHO, '/Plone/news/')
     tids: list[str] = re.findall(r'(0x\w{16}) .* admin +' + description, log)
     expect(tids, 'the log does not show who has deleted the folder')
     return max(tids)
 
 
-def _expect_folder(traffic: Traffic) -> None:
+def expect_folder(traffic: Traffic) -> None:
     request = traffic.ledger.request
 
     def check() -> None:
@@ -88,21 +91,8 @@ def _enter(site: Site, script: str) -> None:
 def _dialog(site: Site, script: str) -> str:
     """Open Zope's prompt on a terminal, enter each line, and leave. Return what it has shown."""
     command = site.fill_in(*site.lab.manual.block(PAGE, RECOVER))
-    machine = site.machine
-    site.lab.say('%s# %s' % (machine.name, command))
-    machine.run('true >%s; rm -f %s; mkfifo %s' % (DIALOG, KEYBOARD, KEYBOARD))
-    terminal = machine.start('timeout 300 script -qefc %s %s <>%s >/dev/null'
-                             % (shlex.quote(command), DIALOG, KEYBOARD))
-    dialog = machine.path(DIALOG)
-    wait_until(lambda: expect(PROMPT in dialog.read_text(), 'no prompt:\n' + dialog.read_text()))
     keys = script + site.lab.manual.quoted(PAGE, RECOVER, 'exit') + '\n'
-    machine.run('printf %%s %s >%s' % (shlex.quote(keys), KEYBOARD))
-    terminal.communicate()
-    # The prompt draws its line again after each key.
-    text = re.sub(r'(?m)^.*(?=%s)|\x1b(\[[\d;?]*\w|[=>])' % PROMPT, '', dialog.read_text())
-    site.lab.say(text)
-    expect(not terminal.returncode, 'the prompt exited with %d' % terminal.returncode)
-    return text
+    return at_python_prompt(site.lab, site.machine, command, keys)
 
 
 def _look_around(site: Site) -> None:

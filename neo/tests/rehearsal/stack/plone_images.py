@@ -178,22 +178,27 @@ def mxdev(lab: Lab, system: Path) -> Path:
     return lab.layer('mxdev-wheels', DOWNLOAD_MXDEV, [lab.with_packages(PACKAGES, system)], system)
 
 
+def installed(lab: Lab, system: Path) -> Path:
+    """Return a layer with Plone in /app, and its other files in /app_skeleton."""
+    below = [downloads(lab, system), lab.with_packages(PACKAGES, system)]
+    return lab.layer('plone-app', INSTALL, below, system)
+
+
 def provide(node: Engine, system: Path) -> None:
     lab = node.lab
     lab.substitute("Plone's images for uv are debootstrap trees, with an entry script of our own")
     lab.substitute("the builder's image already has Plone, and uv installs from a directory")
     packages = lab.with_packages(PACKAGES, system)
-    below = [downloads(lab, system), packages]
-    installed = lab.layer('plone-app', INSTALL, below, system)
+    app = installed(lab, system)
 
     # Only a machine that is online starts no services.
-    source = lab.machine('image', [installed, *below], online=True, system=system)
+    source = lab.machine('image', [app, downloads(lab, system), packages], online=True, system=system)
     source.run('rm -r /data')
     shutil.copytree(node.machine.path(WHEELS), source.path(WHEELS), dirs_exist_ok=True)
     node.import_image(BUILDER, source.path('/'), BUILDER_SETTINGS)
 
     source = lab.machine('image', [packages], online=True, system=system)
-    shutil.copytree(installed / 'data/cache', source.path('/data/cache'))
+    shutil.copytree(app / 'data/cache', source.path('/data/cache'))
     source.run(USER + 'chown -R plone: /data')
     node.import_image(RUNTIME, source.path('/'), RUNTIME_SETTINGS)
     lab.machines.pop('image').destroy()

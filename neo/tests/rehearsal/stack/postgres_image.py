@@ -4,6 +4,7 @@ from pathlib import Path
 from ..docker.engine import Engine
 
 NAME = 'docker.io/library/postgres:17'
+PACKAGES = 'postgresql-17 gosu'
 ENTRY_SCRIPT = '''#!/bin/bash -e
 [ "$1" = postgres ] || exec "$@"
 if [ $UID = 0 ]; then
@@ -28,7 +29,7 @@ CMD ["postgres"]
 def provide(node: Engine, system: Path) -> None:
     lab = node.lab
     lab.substitute(NAME + " is a debootstrap tree with Debian's server")
-    packages = lab.with_packages('postgresql-17 gosu', system)
+    packages = lab.with_packages(PACKAGES, system)
     source = lab.machine('image', [packages], online=True, system=system)
     source.write('/usr/local/bin/docker-entrypoint.sh', ENTRY_SCRIPT, 0o755)
     node.import_image(NAME, source.path('/'), SETTINGS)

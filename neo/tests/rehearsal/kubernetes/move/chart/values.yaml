@@ -1,0 +1,5 @@
+site: {create: true}
+pack: {enabled: true}
+postgresql: {enabled: true}
+storage: {type: relstorage}
+backend: {env: []}
