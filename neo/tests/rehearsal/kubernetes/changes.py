@@ -4,7 +4,7 @@ import json
 import yaml
 
 from ..mishaps import expect
-from .site import PAGE, PODS, Site
+from .site import INSTALL, PAGE, PODS, Site
 
 GROW, UPDATE, DRAIN = 'Grow to three pods', 'Update', 'Drain a node'
 SHRINKING = 'this would shrink the site'

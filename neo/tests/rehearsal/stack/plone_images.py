@@ -192,7 +192,8 @@ def provide(node: Engine, system: Path) -> None:
     app = installed(lab, system)
 
     # Only a machine that is online starts no services.
-    source = lab.machine('image', [app, downloads(lab, system), packages], online=True, system=system)
+    layers = [app, downloads(lab, system), packages]
+    source = lab.machine('image', layers, online=True, system=system)
     source.run('rm -r /data')
     shutil.copytree(node.machine.path(WHEELS), source.path(WHEELS), dirs_exist_ok=True)
     node.import_image(BUILDER, source.path('/'), BUILDER_SETTINGS)
