@@ -97,7 +97,7 @@ class ClientNode(Node):
         self.lost_at = 0.0              # when the last one was lost
         self.reason = None              # why it does not accept this client yet
         self.awaits_start = False       # that reason is a missing `neoctl start`
-        self.met_another_cluster = False        # at a listed address, since the last primary
+        self.was_turned_away = False            # at a listed address, since the last primary
         self.met_earlier_state = False          # of this cluster, likewise
         self.table: PartitionTable = None       # None until the first one arrives
         self.floor: Floor | None = None
@@ -250,6 +250,7 @@ class ClientNode(Node):
             if peer.mismatch and self.cluster_id is None:       # later that may be mended meanwhile
                 primary.lost(self, reason, final=True)
             else:
+                self.was_turned_away |= bool(peer.mismatch)
                 primary.lost(self, 'the connection was lost: %s' % reason)
         else:
             self.links.lost(self, peer, reason)
@@ -470,7 +471,11 @@ class ClientNode(Node):
                 watch.state and watch.state.follows for watch in self.sites.watches)
             return '. ' + OTHER_SITE if lacks_other_site else ''
         if self.primary is None and self.reason is None:
-            return '. ' + OTHER_SITE if self.met_another_cluster else NO_PRIMARY
+            if not self.was_turned_away:
+                return NO_PRIMARY
+            if self.table is not None and self.table.upstream is not None:
+                return '%s. %s' % (primary.REPLACED, OTHER_SITE)
+            return primary.REPLACED
         return '. New cluster? Run `neoctl start`' if self.reason and self.awaits_start else ''
 
     def give_up(self, error):

@@ -15,6 +15,9 @@ from ..exception import ClusterRefused
 from .sites.state import OLD_TERM
 
 KEPT = 'kept waiting'           # timer
+# A restore after a loss creates another cluster, and the secrets may have been lost too.
+REPLACED = ('. If the site has been restored since this application connected, restart the'
+            ' application, with the present secret')
 
 
 class Greeting(Context):
@@ -40,13 +43,13 @@ class Greeting(Context):
             client.activity.connections += 1
             client.cluster_id, client.term = answer.cluster_id, answer.term
             finish.welcomed(client, answer.history, answer.last_tid)
-            client.has_moved = client.met_another_cluster = client.met_earlier_state = False
+            client.has_moved = client.was_turned_away = client.met_earlier_state = False
             client.holds.repeat(client)
 
     def refused(self, client, peer, error):
         client.close(peer)
         if error.error == ErrorCode.ANOTHER_CLUSTER and client.cluster_id is not None:
-            client.met_another_cluster = True
+            client.was_turned_away = True
         lost(client, error.message, error.error in FINAL)
 
 
@@ -83,10 +86,14 @@ def lost(client, reason, final=False):
         client.lost_at = client.now
         client.log('the primary was lost (%s): reconnecting. Cached objects remain'
                    ' readable', reason)
+    if final and client.cluster_id is not None:
+        client.was_turned_away = True
     client.seek.failed(client, reason, final)
     client.without_primary(reason)
     refusals = final and client.seek.refused_by_all()
     if refusals:
+        if client.was_turned_away:
+            refusals += REPLACED
         client.give_up(ClusterRefused(refusals))
 
 

@@ -5,6 +5,7 @@ import pytest
 
 from ...client.core.node import NO_PRIMARY
 from ...client.core.operation import Operation
+from ...client.core.primary import REPLACED
 from ...client.exception import ClusterUnavailable, OutcomeUnknown
 from ...cluster.nodes import events
 from ...protocol import limits
@@ -53,6 +54,22 @@ def test_a_cluster_that_does_not_run_says_why(reason, advice):
     assert waiting(c)[0] == described + '; giving up in 4 s' + advice
     assert str(ready.error) == "cluster 'test' was not available for 5 s: " + described + advice
     assert c.client.peers                       # that connection is as good as before
+
+
+@pytest.mark.parametrize('has_new_secret', [False, True])
+def test_an_application_that_has_survived_a_restore_is_told_to_restart(has_new_secret):
+    c = Conversation(wait_timeout=5.0)
+    c.up()
+    c.master.breaks()
+    ready = c.do('when_ready')
+    c.wait(1)
+    master = c.accepts(MASTER)
+    if has_new_secret:
+        master.leave('the other side has a different secret', mismatch=True)
+    else:
+        master.refuses(Identify, ErrorCode.ANOTHER_CLUSTER, 'this is another cluster')
+    c.wait(6)
+    assert REPLACED in str(ready.error) and 'switchover' not in str(ready.error)
 
 
 def test_a_storage_that_is_not_there_is_named():
