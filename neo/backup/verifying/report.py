@@ -168,8 +168,9 @@ def suspensions(facts: Facts) -> Iterator[str]:
     policies = facts.policies or NO_POLICIES
     for name in policies.suspended:
         policy = POLICIES[name]
-        yield ('%s is suspended, so that nothing restored is removed. It is set to %s. To resume'
-               ' it: neoctl resume' % (name, policy.words(policy.of(policies))))
+        yield ('%s is suspended, so that nothing restored is removed. It is set to %s. If you keep'
+               ' the restored cluster, resume it there: neoctl resume'
+               % (name, policy.words(policy.of(policies))))
 
 
 def problems(directory: Directory) -> list[str]:

@@ -366,7 +366,7 @@ def test_a_restore_adopts_the_policies_and_suspends_two(site: Site) -> None:
             suspended=('keep-history', 'collect-every'))
         other.ask(SetPolicy('keep-history', 3600))
         assert other.describe().table.policies.suspended == ('collect-every',)
-        assert not other.ctl(*advised(said, 'To resume it: neoctl resume'))[1]
+        assert not other.ctl(*advised(said, 'resume it there: neoctl resume'))[1]
         assert not other.describe().table.policies.suspended
 
         other.close_clients()
