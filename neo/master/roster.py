@@ -57,11 +57,13 @@ class Roster:
         self._places: dict[str, Place] = {}
         self._newcomers: dict[str, float] = {}      # admin nodes without a predecessor: since when
         self._noted: list[Daemon] = []      # as last saved or loaded
+        self.retired_hosts: frozenset[str] = frozenset()        # by a scale-down of neoservers
 
     # -- admin nodes --------------------------------------------------------------------------
     def absent(self) -> list[str]:
-        """Return the ids of the admin nodes that are down."""
-        return [id for id in self._places if _is_admin(id) and id not in self._members.admins]
+        """Return the ids of the admin nodes that are down, and are expected back."""
+        return [id for id, place in self._places.items() if _is_admin(id)
+                and id not in self._members.admins and place.host not in self.retired_hosts]
 
     def admin_id(self, peer: Peer, packet: Identify) -> str:
         """Return the id of a joining admin node: the one that it had, if possible."""

@@ -479,7 +479,9 @@ start, its storage has all data up to `last_commit` (0: it lacks a partition), `
 knows that it has missed commits, and its backup ends at `last_saved`.  None: unknown.
 Its master has saved the `timeline`, which forced starts have made out of the
 `left_timelines`.  Restores have replaced the `predecessors` with its cluster.  It keeps
-applications out while it `is_looking` at its backup, or if by that the cluster `is_outdated`.""",
+applications out while it `is_looking` at its backup, or if by that the cluster `is_outdated`.  Its
+master has the `identity`.  A scale-down has dropped the masters whose identities are `retired`, and
+has left this server as the only one.""",
                      cluster=Name, masters=List(Address, limits.MAX_MASTERS),
                      cluster_id=Optional(Uuid),
                      copies=Count, is_sole=Bool, awaits_restore=Bool, is_growing=Bool,
@@ -494,7 +496,9 @@ applications out while it `is_looking` at its backup, or if by that the cluster 
                      left_timelines=New(List(Uuid, limits.MAX_CUTS), (), since=NEO_3_0),
                      predecessors=New(List(Uuid, limits.MAX_PREDECESSORS), (), since=NEO_3_0),
                      is_looking=New(Bool, False, since=NEO_3_0),
-                     is_outdated=New(Bool, False, since=NEO_3_0))
+                     is_outdated=New(Bool, False, since=NEO_3_0),
+                     identity=New(Optional(Uuid), None, since=NEO_3_0),
+                     retired=New(List(Uuid, limits.MAX_MASTERS), (), since=NEO_3_0))
 Staging = Struct('Staging', """The mark of a staging copy: its `source`, and the `time` at which its
 last refresh began.""", source=Label, time=Time, is_unfinished=Bool)
 RestoredFrom = Struct('RestoredFrom', """The source of a restore: a `point` in time of a `branch` in

@@ -7,6 +7,7 @@ from ..commands.blobs import check as blobs_check
 from ..commands.blobs import deletion, forget, move, status, store
 from ..setup.commands import deploy, init, install, replace_zeo
 from .restore_command import Restore
+from .scale_down_command import ScaleDown
 
 PREFIXES = {
     'print': 'show the state of the cluster',
@@ -52,6 +53,7 @@ TABLE: dict[str, list[type[Command]]] = {
         storages.Tweak,
         storages.Drain,
         storages.Drop,
+        ScaleDown,
     ],
     'Keep the copies healthy': [
         copies.SetReplicas,

@@ -11,6 +11,7 @@ from datetime import datetime
 from pathlib import Path
 from typing import NamedTuple, cast
 
+from ..cluster.table.partition_table import PartitionTable
 from ..cluster.table.timelines import history_of, left_by_force
 from ..configuration.conf_syntax import UsageError
 from ..disk import exists, fsync_path, make_directories, open_as_owner, replace_file
@@ -96,6 +97,9 @@ class SavedCluster(NamedTuple):
     is_sole: bool = False
     timeline: bytes | None = None
     left_timelines: tuple[bytes, ...] = ()      # by forced starts
+    voters: tuple[str, ...] = ()
+    identity: bytes | None = None               # of this master
+    voting_masters: tuple[bytes, ...] = ()      # their identities
 
 
 class Volume:
@@ -217,10 +221,14 @@ class Volume:
             if values := saved.load():
                 state = State(cast(Store, saved), values.get('cluster'), b'')
                 if table := state.in_force:
+                    voting = [member.identity for member in state.members
+                              if member.id in table.masters]
                     return SavedCluster(state.cluster_id, table.replicas + 1,
                                         is_sole=len(table.masters) == 1,
                                         timeline=history_of(table.cuts, state.history),
-                                        left_timelines=left_by_force(table.cuts))
+                                        left_timelines=left_by_force(table.cuts),
+                                        voters=PartitionTable.unpack(table).voters(),
+                                        identity=state.identity, voting_masters=tuple(voting))
         return SavedCluster()
 
     def version_of_state(self) -> tuple[int, int] | None:

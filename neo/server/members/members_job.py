@@ -15,7 +15,7 @@ from ...local.forked import Channel
 from ...runtime.ask import NoAnswer
 from . import growth
 from .members import Members
-from .membership import ALONE, View, has_grown, hosts, standing, why_not_grow
+from .membership import ALONE, SCALED_DOWN, View, has_grown, hosts, standing, why_not_grow
 
 FIRST_PAUSE = .05               # seconds between two looks; it grows …
 BUSY_PAUSE = 1.0                # … to this while something waits for the result
@@ -63,8 +63,10 @@ class MembersJob:
         self._has_added |= view.is_growing and has_grown(view)
         if view.is_growing and is_open and not self._has_added:
             delay = self._grow(view)
-        self._channel.send(standing=found, growth=delay and ALONE % delay,
-                           has_grown=self._has_added)
+        why_alone = delay and ALONE % delay
+        if view.is_scaled_down:
+            why_alone = SCALED_DOWN
+        self._channel.send(standing=found, growth=why_alone, has_grown=self._has_added)
         self._log_progress()
         is_waiting = view.own.state.awaits_restore or view.is_growing or self._progress_at < inf
         return bool(view.cluster) and not (is_waiting or found.is_starting or found.is_joining)

@@ -32,6 +32,10 @@ WITHOUT = 'the cluster cannot start without the data of %s. %s'
 INCOMPLETE = ('a new site begins only once all of its servers answer, but %s. If the site is new,'
               ' and has one server so far, remove the others from NEO_MASTERS: it can grow later')
 ALONE = 'the site still runs on one server, because %s'
+DEPLOY_ALONE = ('deploy this server alone, with only its own name in NEO_MASTERS (in the chart:'
+                ' `replicas: 1`). The site can grow again after that')
+SCALED_DOWN = 'the site was scaled down: ' + DEPLOY_ALONE
+NOT_EMPTIED = 'the server %s has yet to empty its retired volume: see the log there'
 NOT_ADDED = 'this server is added once %s has the same NEO_MASTERS'
 ONE_COPY = ('the site has only one copy, so the loss of one server stops it. %s `neoctl set'
             ' replicas %d`, and then `neoctl tweak`')
@@ -89,6 +93,11 @@ class View:
         return self.own.state.is_growing
 
     @property
+    def is_scaled_down(self) -> bool:
+        """Whether this server is the one that has stayed, and still has the list of before."""
+        return bool(self.own.state.retired) and not self.is_growing
+
+    @property
     def listed(self) -> int:
         return len(self.members) + len(self.absent)
 
@@ -97,8 +106,14 @@ class View:
         return [member for member in self.members if member.state.cluster_id is None]
 
     @property
+    def retired(self) -> list[Member]:
+        """The peers that a scale-down has dropped, and that still have their files."""
+        return [peer for peer in self.peers if peer.state.identity in self.own.state.retired]
+
+    @property
     def of_same_cluster(self) -> list[Member]:
-        return [peer for peer in self.peers if peer.state.cluster_id == self.own.state.cluster_id]
+        return [peer for peer in self.peers if peer not in self.retired
+                and peer.state.cluster_id == self.own.state.cluster_id]
 
     @property
     def of_other_clusters(self) -> list[Member]:
@@ -136,6 +151,7 @@ class Standing(NamedTuple):
     is_joining: bool = False            # a member that answers can look only once it has joined
     lacks_answer: bool = False          # a server that may have one is silent, or has not joined
     predecessors: tuple[str, ...] = ()  # of its cluster, as the others know them; in hexadecimal
+    is_retired: bool = False            # by a scale-down: the files of its nodes are to be deleted
 
 
 def standing(view: View, set_aside_command: str) -> Standing:
@@ -146,6 +162,8 @@ def standing(view: View, set_aside_command: str) -> Standing:
         if cluster and view.own.host in cluster.hosts:
             return Standing(has_site=cluster.has_data and cluster.admits, has_copies=True)
         return Standing(why_down=_why_down(view), problems=_as_newcomer(view))
+    if _is_retired(view):
+        return Standing(is_retired=True)
     if _gives_way(view):
         return Standing(gives_way=True)
     if why := _why_left_over(view):
@@ -176,6 +194,8 @@ def why_not_grow(view: View) -> str:
     for peer in view.of_other_clusters:
         return ('the volume of the server %s belongs to another cluster. Unless that is the real'
                 ' site, give it an empty one' % peer.host)
+    if view.retired:
+        return NOT_EMPTIED % hosts(view.retired)
     return why_not_together(view)
 
 
@@ -286,6 +306,15 @@ def _as_newcomer(view: View) -> tuple[str, ...]:
         if len(peer.state.masters) == 1:
             return NOT_ADDED % peer.host,
     return ()
+
+
+# -- after a scale-down ---------------------------------------------------------------------------
+def _is_retired(view: View) -> bool:
+    """A volume that the site uses is never retired, whatever a snapshot of another one says."""
+    own = view.own.state
+    if own.retired or view.cluster and view.own.host in view.cluster.hosts:
+        return False
+    return bool(_those(view.of_same_cluster, lambda state: own.identity in state.retired))
 
 
 # -- two clusters ---------------------------------------------------------------------------------
@@ -408,7 +437,7 @@ def _problems(view: View) -> tuple[str, ...]:
     if cluster is None or cluster.primary != view.own.host or view.is_growing:
         return ()
     found = [STRANGER % peer.host for peer in view.of_other_clusters]
-    if cluster.copies == 1:
+    if cluster.copies == 1 and not view.is_scaled_down:
         first_step = 'Run `neoctl add all`,' if cluster.has_pending else 'Run'
         found.append(ONE_COPY % (first_step, min(view.listed, DEFAULT_COPIES) - 1))
     with_directory = _those(view.members, lambda state: state.directory)

@@ -10,13 +10,16 @@ from ...protocol.limits import MiB
 from ...protocol.types import Address, ServerState
 from ..backups.admission import Admission
 from ..members.membership import ALONE, Standing
+from ..members.retired import Retired, RetiredNote
 from ..predecessors import Predecessors
 from ..settings import Settings
 from ..volume import SavedCluster, Volume
 
 FREE_STEP = 4 * MiB             # the admin node gets a message for each change of the state
 CHECK_AGAIN = 5.0               # seconds for which the state shows why the files could not move
-SHORT_LIST = 'NEO_MASTERS names only this server, but its cluster has others, which it may need'
+SHORT_LIST = ('NEO_MASTERS names only this server, but its cluster has others, which it may need.'
+              ' Deploy all servers again, on their volumes. To keep only one, then run'
+              ' `neoctl scale-down` first')
 FULL = ('the disk of %s is full, so the files may well be intact. First free some space there, or'
         ' enlarge it')
 
@@ -36,6 +39,7 @@ class Group:
         self._admission = admission
         self._saved = SavedCluster()
         self._predecessors = Predecessors(volume.path)
+        self._retired = RetiredNote(volume.path)
         self._version: tuple[int, int] | None = None
         self.standing = Standing()
         self.growth = ''
@@ -63,6 +67,10 @@ class Group:
             self._version = version
             self._saved = self._volume.cluster()
         return self._saved
+
+    @property
+    def retired(self) -> Retired:
+        return self._retired.of(self._cluster())
 
     @property
     def short_list(self) -> str:
@@ -108,7 +116,8 @@ class Group:
             size=disk.f_blocks * disk.f_frsize, free=free - free % FREE_STEP,
             timeline=cluster.timeline, left_timelines=cluster.left_timelines,
             predecessors=self._predecessors.of(cluster.id),
-            is_looking=admission.is_looking, is_outdated=admission.is_outdated)
+            is_looking=admission.is_looking, is_outdated=admission.is_outdated,
+            identity=cluster.identity, retired=self.retired.identities)
 
     def check_movable(self) -> bool:
         """Return whether the files can be set aside.  If not, the state says why."""

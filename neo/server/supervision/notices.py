@@ -16,8 +16,8 @@ from ...storage.node import Storage
 
 TIMER = 'neoserver'
 STARTING = 'neoserver is starting'
-IDS = 'cluster_id', 'timeline'          # fields of a ServerState
-LISTS_OF_IDS = 'left_timelines', 'predecessors'
+IDS = 'cluster_id', 'timeline', 'identity'      # fields of a ServerState
+LISTS_OF_IDS = 'left_timelines', 'predecessors', 'retired'
 
 
 def _follow(node: Any, loop: Loop, channel: Channel, apply: Callable[[Message], None]) -> None:
@@ -36,6 +36,7 @@ def _follow(node: Any, loop: Loop, channel: Channel, apply: Callable[[Message], 
 def attach_to_master(master: Master, loop: Loop, channel: Channel) -> None:
     def apply(message: Message) -> None:
         master.refusal = message['refusal']
+        master.roster.retired_hosts = frozenset(message['retired_hosts'])
     master.refusal = STARTING
     master.adds_copies = True
     _follow(master, loop, channel, apply)

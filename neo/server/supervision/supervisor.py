@@ -132,6 +132,8 @@ class Supervisor:
             self._log(INFO, 'NEO_MASTERS has changed: the other servers are added once all answer')
         elif settings.own not in settings.masters:
             self._log(INFO, 'it creates no cluster, because NEO_MASTERS names only other servers')
+        if self._group.short_list:
+            self._log(WARNING, with_file(self._group.short_list, self._neoctl))
         if control.is_container() and is_loopback(settings.host):
             self._log(WARNING, 'other containers cannot connect: set NEO_ADVERTISE to the name of'
                       ' this service')
@@ -161,7 +163,12 @@ class Supervisor:
         if message.get('has_left'):
             self._shutdown.is_leaving = False
         self._group.report(message)
-        if message and self._admission.awaits_restore and not self._is_busy:
+        if not message or self._is_busy:
+            return
+        if self._group.standing.is_retired and self._group.check_movable():
+            self._log(WARNING, 'the site was scaled down, and no longer needs this volume')
+            self._begin_setting_aside(self._join_site, keeps_files=False)
+        elif self._admission.awaits_restore:
             if self._group.standing.has_site:
                 self._log(INFO, 'this volume now belongs to the site')
                 if self._admission.join():
@@ -314,13 +321,14 @@ class Supervisor:
         children = self._children
         refusal = with_file(self._admission.refusal(), self._neoctl)
         problems = self._problems()
-        children.tell(children.master, refusal=refusal)
         group = self._group
+        children.tell(children.master, refusal=refusal, retired_hosts=group.retired.hosts)
         why_down = with_file(group.standing.why_down, self._neoctl)
         if group.set_aside:
             why_down = refusal
+        short_list = with_file(group.short_list, self._neoctl)
         children.tell(children.admin, problems=problems, growth=group.growth,
-                   why_down=why_down or group.short_list, state=encoded(self._state()))
+                   why_down=why_down or short_list, state=encoded(self._state()))
         lines = [*dict.fromkeys(filter(None, (*problems, group.growth, why_down)))]
         if refusal and refusal not in lines and not self._admission.is_undecided:
             lines.append(refusal)
@@ -452,7 +460,7 @@ class Supervisor:
             self._group.note_unmovable(error)
 
     def _join_site(self, directory: str = '', error: str = '') -> None:
-        if directory:
+        if not error:
             with suppress(OSError):     # then only the advice is wrong, until it has joined
                 self._volume.forget_set_aside()
 

@@ -1,6 +1,6 @@
 """Three real neoservers with the same settings."""
 import shutil
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import closing, contextmanager
 from urllib.error import HTTPError
 from urllib.request import ProxyHandler, build_opener
@@ -19,8 +19,9 @@ REDUNDANT = 90.0                # seconds in which the copies are complete
 class Trio:
     """None of the `servers` is started yet."""
 
-    def __init__(self, new_server: Callable[..., Server], **variables: object) -> None:
-        self.servers = [new_server(name, **variables) for name in ('first', 'second', 'third')]
+    def __init__(self, new_server: Callable[..., Server],
+                 names: Iterable[str] = ('first', 'second', 'third'), **variables: object) -> None:
+        self.servers = [new_server(name, **variables) for name in names]
         self.masters = ' '.join(str(server.variables['BIND']) for server in self.servers)
         for server in self.servers:
             server.variables['MASTERS'] = self.masters

@@ -1,0 +1,1 @@
+"""Going back from several neoservers to one."""
