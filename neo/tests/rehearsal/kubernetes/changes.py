@@ -1,13 +1,10 @@
 """What the operator does on purpose. No commit may fail meanwhile."""
-import json
-
 import yaml
 
 from ..mishaps import expect
 from .site import INSTALL, PAGE, PODS, Site
 
 GROW, UPDATE, DRAIN = 'Grow to three pods', 'Update', 'Drain a node'
-SHRINKING = 'this would shrink the site'
 
 
 def install(site: Site) -> None:
@@ -42,21 +39,6 @@ def grow(site: Site) -> None:
     expect(site.generations() == generations, 'the backup has begun a new generation')
 
 
-def try_to_shrink(site: Site) -> None:
-    before = site.kubernetes.get('statefulset/neo')['spec']
-    site.expect_refusal(site.command(UPDATE, 'helm') + ' --set replicas=1', SHRINKING)
-    site.expect_refusal('helm rollback neo 1', 'neo-no-shrinking')
-    expect(SHRINKING in site.kubernetes.run('kubectl logs job/neo-no-shrinking'),
-           'the job has failed for another reason')
-    deployed, = [str(entry['revision']) for entry in
-                 json.loads(site.kubernetes.run('helm history neo --output json'))
-                 if entry['status'] == 'deployed']
-    way_out = site.lab.manual.quoted(PAGE, GROW, 'helm rollback neo')
-    site.kubernetes.type(way_out.replace('REVISION', deployed))
-    site.follow(UPDATE)
-    expect(site.kubernetes.get('statefulset/neo')['spec'] == before, 'the StatefulSet has changed')
-
-
 def drain(site: Site) -> None:
     node, other = [site.kubernetes.node_of(pod).name for pod in PODS[:2]]
     with site.application.undisturbed('the drain'):
@@ -71,7 +53,5 @@ def drain(site: Site) -> None:
 def reinstall(site: Site) -> None:
     site.application.stop()
     site.follow('Uninstall')
-    command = site.command(INSTALL, 'helm', 1)
-    site.expect_refusal(command + ' --set replicas=1', SHRINKING)
-    site.kubernetes.type(command)
+    site.kubernetes.type(site.command(INSTALL, 'helm', 1))
     site.application.start()

@@ -5,7 +5,7 @@ from collections.abc import Callable
 
 from ..lab import Lab
 from ..mishaps import expect
-from . import accidents, changes, restores, tenant, upkeep
+from . import accidents, changes, restores, shrinking, tenant, upkeep
 from .cluster import open_kubernetes
 from .site import Site
 
@@ -15,7 +15,7 @@ STEPS: dict[str, Callable[[Site], None]] = {
     'bucket-key': upkeep.rotate_bucket_key,
     'tenant': tenant.install,
     'grow': changes.grow,
-    'shrink': changes.try_to_shrink,
+    'shrink': shrinking.shrink_and_grow,
     'update': changes.update,
     'enlarge': upkeep.enlarge,
     'prometheus': upkeep.monitor,
