@@ -21,6 +21,7 @@ GROWING = ('the site is still growing. If the other servers have never joined, j
 BUSY = 'another command is changing the server %s: let it finish'
 OLD_RELEASE = 'the server %s runs an earlier release, which cannot retire its volume: upgrade it'
 NO_COPIES = 'this server has no copies yet, or its %s is not running: see the summary'
+LEAVING = 'the storage of this server, %s, is being drained or dropped: cancel that first'
 BEHIND = 'this server is still catching up with %s: wait until it has all commits'
 DAMAGED = 'the copy of %s on this server is damaged: wait until it is repaired, see the summary'
 NO_ROOM = 'this server needs about %s for the partitions that it lacks: enlarge its volume'
@@ -117,6 +118,8 @@ def why_not_complete(site: Site) -> str:
         return NO_COPIES % 'master'
     if storage is None or storage.id not in table.readers():
         return NO_COPIES % 'storage'
+    if storage.id in table.leaving:
+        return LEAVING % storage.id
     own = table.rows_of(storage.id)
     if damaged := [partition for partition in own if is_damaged(storage, partition)]:
         return DAMAGED % rows_text(damaged)

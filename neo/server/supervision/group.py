@@ -18,8 +18,8 @@ from ..volume import SavedCluster, Volume
 FREE_STEP = 4 * MiB             # the admin node gets a message for each change of the state
 CHECK_AGAIN = 5.0               # seconds for which the state shows why the files could not move
 SHORT_LIST = ('NEO_MASTERS names only this server, but its cluster has others, which it may need.'
-              ' Deploy all servers again, on their volumes. To keep only one, then run'
-              ' `neoctl scale-down` first')
+              ' If the site does not start, deploy all servers again, on their volumes. Before you'
+              ' deploy only one, run `neoctl scale-down`')
 FULL = ('the disk of %s is full, so the files may well be intact. First free some space there, or'
         ' enlarge it')
 

@@ -211,13 +211,13 @@ def test_one_server_without_the_command_loses_nothing(new_server: NewServer) -> 
     trio = site(new_server)
     first, *others = trio.servers
     deploy_one(trio)
-    first.wait_log('Deploy all servers again')
-    status = first.wait_status('Deploy all servers again')
+    first.wait_log('deploy all servers again')
+    status = first.wait_status('deploy all servers again')
     assert status.startswith('CRITICAL') and '--force' not in status
-    assert 'Deploy all servers again' in first.ctl('scale-down', '-y', status=1)
+    assert 'deploy all servers again' in first.ctl('scale-down', '-y', status=1)
     deploy_three(trio)
     trio.wait_redundant()
-    first.ctl(*advised(status, 'then run `neoctl scale-down` first'), '-y')
+    first.ctl(*advised(status, 'deploy only one, run `neoctl scale-down`'), '-y')
     deploy_one(trio)
     assert trio.names() == 'page'
 

@@ -73,6 +73,7 @@ def test_an_empty_or_absent_member_does_not() -> None:
     (site(nodes={'M1': {'state': NodeState.DOWN}}), 'its master is not running'),
     (site(masters='M2 M3'), 'its master is not running'),
     (site(nodes={'S1': {'state': NodeState.DOWN}}), 'its storage is not running'),
+    (site(leaving=['S1']), 'being drained or dropped'),
     (site('..'), 'no copies yet'),
     (site(nodes={'S1': {'broken': (1,)}}), 'partition 1 on this server is damaged'),
     (site('UO'), 'catching up with partition 1'),

@@ -6,7 +6,7 @@ from .site import PAGE, PODS, Site
 
 SHRINK = 'Go back to one pod'
 COMMAND, UPGRADE, ROLLBACK = range(3)           # the blocks of that section
-ADVICE = 'Deploy all servers again'
+ADVICE = 'deploy all servers again'
 
 
 def shrink_and_grow(site: Site) -> None:
