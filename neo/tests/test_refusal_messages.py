@@ -1,4 +1,4 @@
-"""docs/troubleshooting.md explains every message with which an application is refused."""
+"""A message that refuses an application says what to do, or docs/troubleshooting.md does."""
 import ast
 import re
 from collections.abc import Iterator
@@ -50,6 +50,12 @@ NOT_REFUSALS = (
     'is not among the masters', 'is not listed by the master', 'this is a master of cluster',
     'a reader accepts only', 'a storage accepts only', 'a client has to get its id',
     'this node expects no')
+# A clause that tells the reader what to do.
+ADVICE = re.compile(r'[:.,] (check|correct|give|make|remove|repeat|restart|run|save|see|set'
+                    r'|upgrade|use) ', re.I)
+# These say it in other words, or in a part that is added to them.
+OTHER_ADVICE = re.compile('has to be restarted|opens by itself|says what to do|is required'
+                          '|the migration into the cluster has not finished')
 PREFIX = 'applications are refused, because '
 # What a module contains if it refuses applications.
 SIGNS = re.compile(r'applications are refused, because|the application cannot start|def identify\('
@@ -112,7 +118,9 @@ def quoted_by(quote: str) -> set[str]:
 def unexplained(page: str) -> set[str]:
     """A quote counts only if it fits a single refusal, so that a new one needs its own."""
     fitting = [quoted_by(quote) for quote in quotes(page) if len(quote.split()) > 1]
-    return refusals().difference(*[found for found in fitting if len(found) == 1])
+    without_advice = {message for message in refusals()
+                      if not ADVICE.search(message) and not OTHER_ADVICE.search(message)}
+    return without_advice.difference(*[found for found in fitting if len(found) == 1])
 
 
 def test_every_refusal_is_explained() -> None:
@@ -120,15 +128,15 @@ def test_every_refusal_is_explained() -> None:
 
 
 def test_a_missing_refusal_is_noticed() -> None:
-    quote = '`this volume is new, and the site is in the backup`'
-    missing, = unexplained(text('troubleshooting.md').replace(quote, '`this volume`'))
-    assert missing.startswith('this volume is new')
+    quote = '`this is a storage, not a master`'
+    missing, = unexplained(text('troubleshooting.md').replace(quote, '`this is`'))
+    assert missing.startswith('this is a storage')
 
 
 def test_every_quoted_refusal_exists() -> None:
     section = text('troubleshooting.md').partition('\n## Applications are refused')[2]
     quoted = quotes(section.partition('\n## ')[0])
-    assert len(quoted) > 40
+    assert len(quoted) > 25
     assert [quote for quote in quoted if not quoted_by(quote)] == []
 
 
