@@ -5,6 +5,7 @@ from typing import Any
 from ..cluster.nodes.node import Peer, Refused, handles, refused
 from ..protocol.packets import SendTestAlert
 from ..protocol.types import Delivery, ErrorCode, NodeKind
+from ..protocol.wording import setting
 
 MAX_TESTS = 8                   # whose results are kept
 Test = list[Callable[[], Delivery]]     # for each channel, what is known so far
@@ -38,9 +39,8 @@ class RecentTests:
 def send_test_alert(admin: Any, peer: Peer, packet: SendTestAlert, request_id: int) -> None:
     watch = admin.alert_watch
     if watch is None:
-        raise refused('no alert channel is set: give this admin node NEO_ALERT_EMAIL or'
-                      ' NEO_ALERT_COMMAND (`alert-email` or `alert-command` in a file), and'
-                      ' restart it')
+        raise refused('no alert channel is set: give this admin node %s or %s, and restart it',
+                      setting('alert-email'), setting('alert-command'))
     deliveries = watch.tests.deliveries(packet.key)
     watch.report_failures()             # the status must agree with what neoctl prints
     admin.answer(peer, request_id, SendTestAlert.Answer(admin.id, watch.sender, deliveries))

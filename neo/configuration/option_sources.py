@@ -9,6 +9,7 @@ from typing import Any, NamedTuple
 
 from ..cluster.formatting import printable
 from ..cluster.quotes_and_comments import converted, question
+from ..protocol.wording import variable as variable
 from ..runtime.network.address_families import has_only_ipv6
 from ..storage.engine import adapter_of
 from ..variables import check_secret_file, check_unquoted, value_of
@@ -219,10 +220,6 @@ def file(path: str, section: str | None, default_section: str, settings: Setting
     return selection.name, layer
 
 
-def variable(key: str) -> str:
-    return 'NEO_' + key.upper().replace('-', '_')
-
-
 def environment(keys: Iterable[str], hostname: str) -> Layer:
     """Return the settings of these keys.  An empty variable counts as not set."""
     found = {}
@@ -261,7 +258,7 @@ def misspelled(keys: Collection[str], anywhere: Collection[str]) -> list[str]:
                 key in known and name == variable(key)):
             continue
         if key in COMMAND_LINE_ONLY:
-            hints.append('%s is ignored: --%s works only on the command line' % (name, key))
+            hints.append('%s is ignored: NEO has no such variable' % name)
         close = [MEANT[key]] if key in MEANT else get_close_matches(key, known, 1, .8)
         hints += ['%s is ignored: did you mean %s?' % (name, variable(meant))
                   for meant in close if meant in keys or meant == 'hostname']

@@ -2,6 +2,7 @@
 from struct import Struct
 
 from .errors import ObsoletePeer, ProtocolError, VersionMismatch
+from .wording import setting, several_settings
 
 MAGIC = b'NEO\x8a'                              # not text, and not the start of a TLS record
 HELLO = b'NEO\x8b'  # sent by a peer with a secret: neo/runtime/security/greeting.py
@@ -33,8 +34,9 @@ def is_tls(beginning: bytes) -> bool:
 
 def foreign(beginning: bytes) -> ProtocolError:
     if is_tls(beginning):
-        return ProtocolError('the other side uses TLS, but this side does not: set `ca`, `cert` and'
-                             ' `key`, and remove `tls = accept`')
+        return ProtocolError('the other side uses TLS, but this side does not: set %s, and remove'
+                             ' %s' % (several_settings('ca', 'cert', 'key'),
+                                      setting('tls', 'accept')))
     if beginning == HELLO:
         return ProtocolError('the other side uses a secret, but this node has none')
     if beginning.startswith(b'HTTP'):

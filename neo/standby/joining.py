@@ -9,6 +9,7 @@ from ..cluster.table.cluster_version import OLD_SITE, PREVIOUS, is_finalized
 from ..cluster.table.incomplete import incomplete_in, incomplete_text, is_partial
 from ..cluster.table.sites import SiteRole, outranks, role_of
 from ..protocol.packets import DescribeSite
+from ..protocol.wording import setting
 from .connection import Site, State
 from .lineage import has_own_collection, is_packed_beyond, last_in_both, shared, took_over_last
 
@@ -44,7 +45,7 @@ class Joining:
         Return the tid to truncate it to, if any, and the message for the operator."""
         name = self._there.name
         if there.cluster_id == here.cluster_id:
-            raise RequestRefused('`upstream-masters` points to this cluster itself')
+            raise RequestRefused('%s points to this cluster itself' % setting('upstream-masters'))
         self.check_version(here, there)
         former = here.table.upstream
         is_trial = role_of(here.table) is SiteRole.TRIAL

@@ -22,7 +22,7 @@ async function refresh(known) {
     $('age').textContent = 'Updated every 2 s.'
   } catch (error) {
     const age = heard ? `The information below is from ${clock(heard / 1000)} UTC. ` : ''
-    const text = age + 'Restart neoadmin, or open the page of another admin node.'
+    const text = age + 'Restart it, or open the page of another admin node.'
     document.title = 'UNKNOWN – ' + document.title.replace(/^\w+ – /, '')
     showState('UNKNOWN', 'This admin node is not responding', text, text, [])
   }

@@ -9,6 +9,7 @@ from typing import NamedTuple
 
 from ...protocol.limits import MAX_MESSAGE, MAX_PROBLEMS, MAX_REASON
 from ...protocol.types import Figure, NodeInfo, Problem, Severity, as_reason
+from ...protocol.wording import setting
 
 SEPARATOR = '; '
 # The price of choosing a reference copy.
@@ -55,7 +56,7 @@ RIVAL = _declare(Kind(
     'rival cluster',
     'another cluster of the same name lists this master. If this machine has lost its disk, it has'
     ' created a second cluster: stop its nodes, move their files aside, and start them with all'
-    ' masters in `masters`'))
+    ' masters in ' + setting('masters')))
 LOCKED_OUT = _declare(Kind(
     'locked out',
     'applications are locked out (%(names)s): they know a later state of the cluster, so a'

@@ -10,6 +10,7 @@ from ...protocol.types import (MAX_TIME, NO_BUCKETS, CellState, ClusterState, No
                                NodeState, Policies, PolicyStatus, Protection, Site, SiteStatus,
                                Table)
 from ...protocol.versions import NEO_2_9, OLDEST, PRESENT, RELEASE_NAMES
+from ...protocol.wording import setting, several_settings
 from ..addresses import readable
 from ..balancing import balance, topology
 from ..durations import period_text
@@ -407,12 +408,12 @@ def security(description: DescribeCluster.Answer) -> tuple[Security | None, str]
                if not info.protection or info.protection == Protection.SECRET]
     names = {info.id: '%s (%s)' % (info.id, info.name) if info.name else info.id
              for info in running}
-    for ids, wanted in ((uncertified, 'set `tls = accept` on %s'),
-                        (accept, 'set `tls = connect` on %s'),
-                        (without, 'give certificates to %s'),
-                        (connect, 'remove `tls` and any `secret-file` on %s')):
+    for ids, wanted in ((uncertified, 'set %s on' % setting('tls', 'accept')),
+                        (accept, 'set %s on' % setting('tls', 'connect')),
+                        (without, 'give certificates to'),
+                        (connect, 'remove %s on' % several_settings('tls', 'secret-file'))):
         if ids:
-            return Security.CHANGING, wanted % ', '.join(
+            return Security.CHANGING, wanted + ' ' + ', '.join(
                 [names[id] for id in sorted(ids, key=node_order)])
     return Security.TLS, ''
 

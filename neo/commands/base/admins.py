@@ -15,6 +15,7 @@ from ...configuration.option_sources import (CREDENTIALS, SECRET, TLS, Setting, 
                                              command_line, environment, host_of)
 from ...configuration.options import ADMIN, BIND, UsageError
 from ...protocol.packets import DescribeCluster
+from ...protocol.wording import setting
 from ...runtime.ask import TIMEOUT, NotReady, ask, choose
 from ...runtime.security.protection import Protection, protection
 from ...runtime.security.tls import Certificates
@@ -170,8 +171,8 @@ class Admins:
             host, port = masters[0]     # only a single master may leave its host unknown
             if not is_wildcard(host) or port not in [port for _, port in wanted]:
                 return text
-            print('neoctl: warning: %s. To have this verified, set `advertise` for the master'
-                  % text, file=sys.stderr)
+            print('neoctl: warning: %s. To have this verified, set %s for the master'
+                  % (text, setting('advertise')), file=sys.stderr)
         self._identified.add(address)
         return ''
 

@@ -16,6 +16,7 @@ from ...jobs.bucket_deletion import pins
 from ...protocol.limits import SITE_FRESH, SITE_POLL
 from ...protocol.packets import DescribeSite, FinishSeeding
 from ...protocol.types import NO_POLICIES, BlobSettings, Incomplete, Upstream
+from ...protocol.wording import UPSTREAM
 from ..backup.source import BackupSource
 from .restored import RestoredCluster
 
@@ -54,10 +55,9 @@ class Standby(RestoredCluster):
                 % (name, table.upstream.cluster))
         if self._watches_another():
             raise BackupError(
-                'this is the backup of cluster %s (%s), but the `upstream-*` options of %s name'
-                ' another cluster. Use a backup of that one, not of a standby or of an earlier'
-                ' cluster of that name' % (
-                    self.upstream.cluster, self.upstream.cluster_id[:8].hex(), name))
+                'this is the backup of cluster %s (%s), but %s of %s name another cluster. Use a'
+                ' backup of that one, not of a standby or of an earlier cluster of that name' % (
+                    self.upstream.cluster, self.upstream.cluster_id[:8].hex(), UPSTREAM, name))
 
     def _watches_another(self) -> bool:
         """The last report of an upstream that was just replaced counts for some seconds."""

@@ -8,6 +8,8 @@ from ...cluster.nodes.master_list import addresses_in, words
 from ...cluster.nodes.node import Peer
 from ...protocol.types import NO_LIST, Address, Listed, MasterList, Problem, TableKey
 
+ALL_CHANGED = ' (if all addresses have changed, see "Change node addresses" in docs/operations.md)'
+
 
 class PeerMaster:
     """Another listed master; the `data` of the Peers at both its connections."""
@@ -79,7 +81,7 @@ class PeerMasters:
             return ''
         return 'this master %s, and waits for `neoctl add master %s`%s' % (
             what, readable(self.own),
-            ' (if all addresses have changed: --reset-masters)' * bool(self.stored))
+            ALL_CHANGED * bool(self.stored))
 
     def why_not_lead(self, table: Any) -> str:
         """Return why this master must not write the table that follows this newest one, or ''.  A

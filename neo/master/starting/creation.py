@@ -11,6 +11,7 @@ from ...cluster.table.cluster_version import PREVIOUS, highest_for
 from ...cluster.table.partition_table import PartitionTable
 from ...protocol import limits
 from ...protocol.types import Policies
+from ...protocol.wording import setting
 from ..cluster import Cluster
 from ..members import Members
 from ..new_timelines import time_for_tids
@@ -86,8 +87,9 @@ class Creation:
         """Warn once if the operator has asked for a placement that the cluster does not have."""
         if self._needs_run and table.placement.run == 1:
             self._needs_run = False
-            self._node.log('--placement runs applies only to a new cluster, and this one keeps'
-                           ' modulo: see docs/migration.md', level=logging.WARNING)
+            self._node.log('%s applies only to a new cluster, and this one keeps modulo: see'
+                           ' docs/migration.md', setting('placement', 'runs'),
+                           level=logging.WARNING)
 
     def _starts_alone(self) -> bool:
         """Return whether to autostart; never while an absent master may create another cluster."""

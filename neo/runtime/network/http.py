@@ -8,11 +8,13 @@ from typing import Any, NamedTuple
 from urllib.parse import parse_qsl
 
 from ...protocol import limits
+from ...protocol.wording import setting
 from .connection import Stream
 
 NO_HTTP = 'not an HTTP/1.1 request\n'
 UNKNOWN_HOST = ('unknown host name. Use localhost, an IP address or the name of this machine, or'
-                ' add the name to http-hosts. A proxy must send one of these in the Host header\n')
+                ' add the name to %s. A proxy must send one of these in the Host header\n'
+                % setting('http-hosts'))
 # Service names have these suffixes, or no dot.  They cannot be registered in public DNS.
 PRIVATE_DOMAINS = '.svc', '.cluster.local', '.internal', '.localhost'
 # A page loads nothing from elsewhere, and no other page may frame it.

@@ -3,6 +3,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any
 
+from ...protocol.wording import setting, several_settings
 from .secret import SecretError, Secrets
 from .tls import ACCEPT, CONNECT, ONLY, CertificateError, Certificates
 
@@ -51,9 +52,10 @@ def protection(ca: str | None = None, cert: str | None = None, key: str | None =
     if secret_file and not has_certificates:
         return Secrets(secret_file)
     if secret_file and stage == ONLY:
-        raise SecretError('certificates and a shared secret cannot be combined: give either ca,'
-                          ' cert and key, or secret-file. Only a node with `tls = accept` or'
-                          ' `tls = connect` takes both')
+        raise SecretError('certificates and a shared secret cannot be combined: give either %s, or'
+                          ' %s. A node takes both only while %s is `accept` or `connect`'
+                          % (several_settings('ca', 'cert', 'key'), setting('secret-file'),
+                             setting('tls')))
     if not has_certificates and stage == ONLY:
         return None
     if not (ca and cert and key):

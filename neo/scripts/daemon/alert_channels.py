@@ -25,6 +25,7 @@ from ...cluster.addresses import readable
 from ...cluster.formatting import printable
 from ...configuration.options import IMPLICIT, NO_TLS, STARTTLS, UsageError
 from ...protocol.types import Delivery
+from ...protocol.wording import setting, several_settings
 from ...saved_files import EncodingError, check_pem, decode
 from ...variables import QUOTES
 
@@ -174,14 +175,15 @@ def check(options: Namespace) -> None:
                          ('smtp', ('smtp-tls', 'smtp-ca', 'smtp-user', 'smtp-password-file'))]:
         for key in keys:
             if key in options.given and needed not in options.given:
-                raise UsageError('--%s requires --%s' % (key, needed))
+                raise UsageError('%s requires %s' % (setting(key), setting(needed)))
     if options.alert_email is not None and options.smtp is None and sendmail() is None:
         raise UsageError('--alert-email: there is no sendmail on this machine: name a mail server'
-                         ' with --smtp')
+                         ' with ' + setting('smtp'))
     if (options.smtp_user is None) != (options.smtp_password_file is None):
-        raise UsageError('--smtp-user and --smtp-password-file must be given together')
+        raise UsageError('%s must be given together'
+                         % several_settings('smtp-user', 'smtp-password-file'))
     if options.smtp_ca is not None and _tls_mode(options) == NO_TLS:
-        raise UsageError('--smtp-ca has no effect without TLS: set --smtp-tls')
+        raise UsageError('--smtp-ca: it has no effect without TLS: set ' + setting('smtp-tls'))
     try:
         if options.smtp_ca is not None:
             _tls(options)

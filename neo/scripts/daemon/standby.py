@@ -7,6 +7,7 @@ from threading import Thread
 
 from ...configuration import container_volume
 from ...configuration.options import UsageError
+from ...protocol.wording import several_settings
 from ...runtime.security import validity
 from ...runtime.security.protection import ProtectionError, protection, unused_by_callers
 
@@ -16,7 +17,8 @@ FILES = 'ca', 'cert', 'key', 'secret_file'
 def check(options: Namespace) -> None:
     given = [key for key in options.given if key.startswith('upstream-')]
     if given and not (options.upstream_cluster and options.upstream_masters):
-        raise UsageError('a standby needs both upstream-cluster and upstream-masters')
+        raise UsageError('a standby needs both '
+                         + several_settings('upstream-cluster', 'upstream-masters'))
     try:
         protection(**_files(options, 'upstream_'))
     except ProtectionError as error:

@@ -299,8 +299,9 @@ class Filling:
         except BrokenData as error:
             self._conditions.broken(error)      # perhaps that was the disk, for a moment
             self._wait(node, 'its database is damaged, so replication has stalled. If this'
-                       ' persists, run `neoctl drop %s`, remove its database (`neostorage --reset`'
-                       ' with its usual options), start it, and run `neoctl add all`' % node.id)
+                       ' persists, run `neoctl drop %s`, start it with an empty database, and run'
+                       ' `neoctl add all`. For a neoserver, follow "Replace a server\'s database"'
+                       ' in docs/operations.md instead' % node.id)
             return
         self._commit(node, size)
         self._written_at = node.now

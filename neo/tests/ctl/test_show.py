@@ -80,11 +80,15 @@ OPEN, TRUSTED, SECRET, ACCEPTS, CONNECTS, TLS = list(Protection)[1:]
     (TRUSTED, OPEN, 0, 'none: anyone who can reach the cluster can read and change all data'),
     (SECRET, SECRET, SECRET, 'TLS with a shared secret'),
     (TLS, TLS, TLS, 'TLS'),
-    (ACCEPTS, OPEN, 0, 'changing to TLS. Next: set `tls = accept` on S1 (left)'),
-    (ACCEPTS, CONNECTS, 0, 'changing to TLS. Next: set `tls = connect` on M1'),
+    (ACCEPTS, OPEN, 0,
+     'changing to TLS. Next: set NEO_TLS=accept (`tls = accept` in a file) on S1 (left)'),
+    (ACCEPTS, CONNECTS, 0,
+     'changing to TLS. Next: set NEO_TLS=connect (`tls = connect` in a file) on M1'),
     (CONNECTS, CONNECTS, 0, 'changing to TLS. Next: give certificates to A1, C3'),
-    (CONNECTS, TLS, TLS, 'changing to TLS. Next: remove `tls` and any `secret-file` on M1'),
-    (ACCEPTS, SECRET, SECRET, 'changing to TLS. Next: set `tls = accept` on A1, S1 (left)'),
+    (CONNECTS, TLS, TLS, 'changing to TLS. Next: remove NEO_TLS and NEO_SECRET_FILE'
+     ' (`tls` and `secret-file` in a file) on M1'),
+    (ACCEPTS, SECRET, SECRET,
+     'changing to TLS. Next: set NEO_TLS=accept (`tls = accept` in a file) on A1, S1 (left)'),
 ])
 def test_who_may_connect(master, storage, client, text):
     told = {'M': master, 'S': storage, 'C': client, 'A': client}

@@ -236,7 +236,7 @@ def test_backups_continue_across_switchovers_between_two_engines(tmp_path: Path)
 
 
 @pytest.mark.parametrize('options, said', [
-    ('--upstream-cluster paris', 'a standby needs both upstream-cluster and upstream-masters'),
+    ('--upstream-cluster paris', 'needs both NEO_UPSTREAM_CLUSTER and NEO_UPSTREAM_MASTERS'),
     ('--upstream-cluster paris --upstream-masters 127.0.0.1:1 --upstream-ca x', 'all three'),
     ('--rescue-dir missing', 'missing is not a writable directory')])
 def test_options_that_do_not_fit(options: str, said: str, capsys: Any) -> None:

@@ -169,7 +169,7 @@ def test_a_cluster_that_runs_gets_tls(folder: Path) -> None:
                             connection.root()['count'] = connection.root().get('count', 0) + 1
                     wait_complete(cluster)
                 return summary(cluster.describe())['security']
-        assert re.search(r'set `tls = connect` on A\d .*, M1 .*, M2 .*, M3 .*, S1 .*, S2',
+        assert re.search(r'set NEO_TLS=connect .* on A\d .*, M1 .*, M2 .*, M3 .*, S1 .*, S2',
                          round('accept'))
         assert re.search(r'Next: give certificates to C\d+( \([^)]*\))?$', round('connect'))
         cluster.tls = node

@@ -125,7 +125,7 @@ def test_sendmail_gets_the_sender(tmp_path: Path, monkeypatch: pytest.MonkeyPatc
     ('--smtp-user neo --smtp-password-file mail.key', 'one line of ASCII'),
     ('--smtp-user jörg --smtp-password-file password', 'ASCII'),
     ('--smtp-tls starttls --smtp-ca password', '--smtp-ca: password'),
-    ('--smtp-ca ca.crt', 'set --smtp-tls'), ('--alert-from a@b,c@d', 'a single email address')])
+    ('--smtp-ca ca.crt', 'set NEO_SMTP_TLS'), ('--alert-from a@b,c@d', 'a single email address')])
 def test_mistakes_are_reported_at_the_start(tls: Any, arguments: str, message: str) -> None:
     with pytest.raises(UsageError, match=message):
         configured('--alert-email root --smtp 127.0.0.1 ' + arguments)

@@ -94,8 +94,8 @@ def test_what_does_not_apply_is_ignored(export: Export) -> None:
 
 
 @pytest.mark.parametrize('typed, hint', [
-    ('NEO_RESET=yes', '--reset works only on the command line'),
-    ('NEO_FILE=neo.conf', '--file works only on the command line'),
+    ('NEO_RESET=yes', 'NEO has no such variable'),
+    ('NEO_FILE=neo.conf', 'NEO has no such variable'),
     ('NEO_MASTER=h:1', 'did you mean NEO_MASTERS?'),
     ('NEO_FILLRATE=1', 'did you mean NEO_FILL_RATE?'),
     ('neo_readers=2', 'did you mean NEO_READERS?'),
@@ -121,7 +121,7 @@ def test_hints(typed: str, hint: str, export: Export, capsys: Capture) -> None:
     (neostorage.main, '-d neo@db', 'NEO_DATABASE_PASSWORD_FILE=ctl.conf', 'must contain one line'),
     (neostorage.main, '-d neo@db', 'NEO_DATABASE_PASSWORD_FILE=no.such', 'FILE: cannot open'),
     (neoadmin.main, '', 'NEO_SMTP_PASSWORD_FILE=hush', 'FILE: cannot open'),
-    (neoadmin.main, '', 'NEO_SMTP=h', '(set by NEO_SMTP)'),
+    (neoadmin.main, '', 'NEO_SMTP=h', 'requires NEO_ALERT_EMAIL'),
     (neoadmin.main, '', 'NEO_KEY="-----BEGIN hush"', 'NEO_KEY contains a key or certificate'),
     (neoctl.main, '', 'NEO_ADMIN=h:x', "NEO_ADMIN: 'h:x' is not an address"),
     (neoctl.main, '', 'NEO_SECRET_FILE=no.such', 'NEO_SECRET_FILE: cannot open the file'),

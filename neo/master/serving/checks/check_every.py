@@ -8,6 +8,7 @@ from ....cluster.nodes.node import Node
 from ....cluster.notes.declared import LAST_CHECK, RUNNING_CHECK
 from ....cluster.table.policies import CHECK_EVERY, POLICIES
 from ....protocol.types import MAX_ID, ClusterState, Figure, PolicyStatus, RecordPosition
+from ....protocol.wording import setting
 from ...members import Members
 from ...notes import Notes
 from ...tables import Tables
@@ -272,7 +273,7 @@ class ContinuousCheck:
                             ' are down, or run `neoctl check :`' % rows_text(sorted(corrupt)))
         if self._is_overdue():
             problems.append('the copies were not all compared within %s: lengthen check-every, or'
-                            ' raise background-share' % period_words(self._period))
+                            ' raise %s' % (period_words(self._period), setting('background-share')))
         return '; '.join(problems)
 
     def _is_overdue(self) -> bool:

@@ -31,7 +31,7 @@ from .standby_waits import StandbyWaits
 
 COLLECT = 'collect'             # timer
 POLL = 2.0                      # seconds between two looks while a run is overdue
-NO_ADMIN = 'no admin node is connected to run the worker: start neoadmin'
+NO_ADMIN = 'no admin node is connected to run the worker: start one'
 
 
 class Run(Context):

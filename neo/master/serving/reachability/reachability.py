@@ -19,6 +19,7 @@ from ....cluster.nodes.roles import READER
 from ....protocol import limits
 from ....protocol.packets import CannotReach, ClientRedirected
 from ....protocol.types import Reach
+from ....protocol.wording import several_settings
 from ...announcements import Announcements
 from ...members import Members
 from ...storages import Storages
@@ -31,8 +32,8 @@ from .writers import is_writer, writers_text
 REACH = 'reach'                 # timer
 NAMED = 3                       # nodes that a report names; the others are counted
 LOG_PAUSE = 10.0                # seconds between log lines about one node, unless its Reach changes
-FIX_STORAGE = ('Check its `bind` or `advertise` option, what that name resolves to on each machine,'
-               ' and firewalls')
+FIX_STORAGE = ('Check its %s, what that name resolves to on each machine, and firewalls'
+               % several_settings('bind', 'advertise'))
 
 
 class Complaint(NamedTuple):

@@ -14,6 +14,7 @@ from ....cluster.table.timeline_ids import Event
 from ....protocol.limits import FOLLOWER_WAIT
 from ....protocol.packets import Drill, PlanFollowing, ReportRescue, SetClusterState, SetUpstream
 from ....protocol.types import NO_PACK, ErrorCode, Lag, Pack, Site, as_reason
+from ....protocol.wording import several_settings
 from ...announcements import ordered
 from ...members import Members
 from ...notes import Notes
@@ -30,7 +31,8 @@ START = 'start following'       # timer
 FRESH = 2.0                     # seconds for which it is believed that nothing is missing
 UNKNOWN = Lag(None, None, False, '')
 MARKED = '. Its data stays marked as incomplete, because %s'
-NOBODY = 'no admin node with `upstream-cluster` and `upstream-masters` is running'
+NOBODY = ('no admin node with %s is running'
+          % several_settings('upstream-cluster', 'upstream-masters'))
 
 
 def _answer(text: str, removes: bool, dry_run: bool, ends_drill: bool) -> Any:

@@ -20,6 +20,7 @@ from ....protocol.limits import SWITCH_LAG, SWITCH_PAUSE, SWITCH_PREPARE
 from ....protocol.packets import Switchover
 from ....protocol.types import (Attempt, ClusterState, ErrorCode, Incomplete, Offer, Pack,
                                 SiteReport, SiteStatus, as_reason)
+from ....protocol.wording import UPSTREAM
 from ...announcements import ordered
 from ...members import Members
 from ...tables import Tables
@@ -34,7 +35,7 @@ SWITCH = 'switchover'           # timer
 STARTING = 'the change to a standby is in progress'
 FINALIZED = 'the upgrade is finalized: run `neoctl finalize` in cluster %s, once that is upgraded'
 UNHEARD = ('no admin node of cluster %s reaches the other site: a switchover needs both sites'
-           ' running, each with the `upstream-*` options for the other')
+           ' running, each with ' + UPSTREAM + ' for the other')
 
 
 def _not_yet(text: str, *arguments: str) -> Refused:
@@ -126,8 +127,7 @@ class Switching:
         if there.watches is None:
             raise _not_yet(UNHEARD, there.cluster)
         if there.watches != here.cluster_id:
-            raise refused('the `upstream-*` options of cluster %s do not name this cluster',
-                          there.cluster)
+            raise refused('%s of cluster %s do not name this cluster', UPSTREAM, there.cluster)
         if new.site.epoch > old.site.epoch:
             raise refused('cluster %s has lost its site epoch: run `neoctl takeover` there first',
                           old.cluster)

@@ -15,6 +15,7 @@ from ....cluster.table.timelines import since
 from ....protocol.limits import MAX_EPOCH_STEP, RESTART_CHECK, RESTART_IDLE, SITE_FRESH
 from ....protocol.packets import Takeover
 from ....protocol.types import Claim, Incomplete, Site, SiteReport, as_reason
+from ....protocol.wording import UPSTREAM
 from ...announcements import ordered
 from ...notes import Notes
 from ...tables import Tables
@@ -27,9 +28,9 @@ from .standby import MARKED, Standby
 
 CHECK = 'other site'            # timer
 SPLIT = ('split brain with cluster %s: both sites accept writes. Stop its applications. It turns'
-         ' read-only once its admin nodes reach this cluster: check their `upstream-*` options')
-UNWATCHED = ('cluster %s would not notice a takeover: its admin nodes need `upstream-*` options for'
-             ' this cluster, and must reach it')
+         ' read-only once its admin nodes reach this cluster: check ' + UPSTREAM + ' there')
+UNWATCHED = ('cluster %s would not notice a takeover: its admin nodes need ' + UPSTREAM +
+             ' for this cluster, and must reach it')
 
 
 class Sites:
