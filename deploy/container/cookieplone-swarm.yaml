@@ -12,6 +12,7 @@ services:
     secrets: [neo-client]
     networks: [nw-public, nw-internal]
     deploy:
+      endpoint_mode: dnsrr
       replicas: 2
       update_config: {parallelism: 1, delay: 5s, order: start-first}
   db:
@@ -19,6 +20,7 @@ services:
     environment: {POSTGRES_USER: plone, POSTGRES_PASSWORD: plone, POSTGRES_DB: plone}
     volumes: ["vol-site-data:/var/lib/postgresql/data"]
     networks: [nw-internal]
+    deploy: {endpoint_mode: dnsrr}
   neo:
     image: neo
     environment:
@@ -30,7 +32,7 @@ services:
     secrets: [neo]
     volumes: ["neo:/var/lib/neo", "/srv/backup:/srv/backup"]
     networks: [nw-internal, nw-outbound]
-    deploy: {placement: {constraints: [node.hostname == NODE]}}
+    deploy: {endpoint_mode: dnsrr, placement: {constraints: [node.hostname == NODE]}}
 secrets:
   neo: {external: true, name: "${STACK_NAME}_neo"}
   neo-client: {external: true, name: "${STACK_NAME}_neo-client"}

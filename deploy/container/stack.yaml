@@ -19,6 +19,7 @@ services:
     # For Compose.  Swarm always restarts a task.
     restart: always
     deploy:
+      endpoint_mode: dnsrr
       # Both mounts are local to a node, so the task must not move.
       placement:
         constraints: [node.labels.neo == true]

@@ -49,11 +49,6 @@ class Stack:
         path.parent.mkdir(parents=True, exist_ok=True)
         path.write_text(yaml.safe_dump(self.file))
 
-    def avoid_virtual_addresses(self) -> None:
-        self.lab.substitute('services get `endpoint_mode: dnsrr`, since the kernel may lack IPVS')
-        for service in self.file['services'].values():
-            service.setdefault('deploy', {})['endpoint_mode'] = 'dnsrr'
-
     def fill_in(self, command: str) -> str:
         """Replace the manual's placeholders."""
         internet = self.swarm.internet

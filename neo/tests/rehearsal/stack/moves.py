@@ -17,13 +17,17 @@ COMPLETE, TOO_EARLY = 'has all', 'Do not switch yet'
 def start_on_relstorage(site: Site) -> None:
     site.generate_project()
     site.build()
-    site.backend['depends_on'] = ['db']
-    # Two backends would both try to fill the empty database.
     rules = site.backend.pop('deploy', {})
-    site.backend['restart'] = 'on-failure'      # PostgreSQL may still be starting
+    if site.is_swarm:
+        site.lab.substitute('the backend has `dnsrr` before the move too: the kernel may lack IPVS')
+        # Only one: two backends would both try to fill the empty database.
+        site.backend['deploy'] = {'endpoint_mode': 'dnsrr'}
+    else:
+        site.backend['depends_on'] = ['db']
+        site.backend['restart'] = 'on-failure'      # PostgreSQL may still be starting
     site.deploy()
     site.type('docker exec BACKEND ./docker-entrypoint.sh create-site 2>/dev/null')
-    site.backend['deploy'] = rules
+    site.backend.setdefault('deploy', {}).update(rules)
     site.deploy()
 
 
@@ -42,13 +46,15 @@ def move(site: Site, traffic: Traffic) -> None:
     with site.read_only(traffic):
         environment['RELSTORAGE_READ_ONLY'] = read_only
         site.deploy()
+        if site.is_swarm:
+            site.expect_example()
         _switch_too_early(site)
         expect(COMPLETE in site.type(copy_command), 'the copy is not complete')
         del environment['RELSTORAGE_DSN']
         site.deploy()
     # From now on, only NEO can have answered.
     del site.file['services']['db']
-    del site.backend['depends_on']
+    site.backend.pop('depends_on', None)
     with site.replacing_backends(traffic):
         site.deploy()
     site.wait_until_gone('db')

@@ -48,7 +48,8 @@ class Site(Stack):
             'image': PROXY,
             'command': 'socat TCP-LISTEN:8080,fork,reuseaddr TCP:%s_backend:8080' % self.name,
             'ports': [{'target': 8080, 'published': port, 'mode': 'host'}],
-            'networks': ['nw-public']}
+            'networks': ['nw-public'],
+            'deploy': {'endpoint_mode': 'dnsrr'}}
 
     def versions(self) -> tuple[Any, Any]:
         """Return the page's example before its edit, and after it."""
@@ -56,6 +57,12 @@ class Site(Stack):
         diff = diff.replace('NODE', self.machine.name).replace('BACKEND_IMAGE', 'site-backend')
         before, after = map(yaml.safe_load, sides(diff))
         return before, after
+
+    def expect_example(self) -> None:
+        """Fail unless the saved file is the page's example, with the proxy added."""
+        saved = yaml.safe_load((self.swarm.project / self.path).read_text())
+        del saved['services']['proxy']
+        expect(saved == self.versions()[1], 'the stack file is not the example: %s' % saved)
 
     @property
     def backend(self) -> Any:
@@ -101,7 +108,6 @@ class Site(Stack):
         self.type('docker build --quiet -t site-backend backend')
 
     def deploy(self, wait: bool = True) -> None:
-        self.avoid_virtual_addresses()
         self.save()
         command, = self.lab.manual.block(PAGE, self.example)
         self.lab.substitute('a deploy asks no registry, and removes the services that are gone')

@@ -25,7 +25,6 @@ def install(site: Site) -> None:
     before, _ = sides(site.lab.manual.listing(PAGE, GROW, 'diff'))
     site.file = yaml.safe_load(site.complete(before))
     site.file['services']['neo']['image'] = site.complete('REGISTRY/neo:TAG')
-    site.avoid_virtual_addresses()
     site.deploy()
     site.application.start()
 

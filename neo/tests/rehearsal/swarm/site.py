@@ -64,6 +64,7 @@ class Site(Stack):
             'git --git-dir %s show main:deploy/container/%s' % (REPOSITORY, name))))
 
     def save(self) -> None:
+        self.lab.substitute('the servers get AWS_EC2_METADATA_DISABLED, so they ask no cloud')
         for service in self.file['services'].values():
             service['environment']['AWS_EC2_METADATA_DISABLED'] = 'true'
         super().save()
