@@ -250,8 +250,11 @@ def read(daemon, description, arguments=None):
         value = result.settings.value(option.key, option.convert)
         if value is not None:
             result.given.add(option.key)
-            asked = result.settings[option.key].question(value, option.convert is path)
-            if asked is not None:
+            setting = result.settings[option.key]
+            asked = setting.question(value, option.convert is path)
+            if asked is not None and setting.is_variable:       # a neoserver lacks the option
+                questions[option.key] = asked
+            elif asked is not None:
                 questions[option.key] = '%s; otherwise give the value with --%s' % (
                     asked, option.key)
         elif isinstance(option.default, int):

@@ -300,8 +300,8 @@ class Filling:
             self._conditions.broken(error)      # perhaps that was the disk, for a moment
             self._wait(node, 'its database is damaged, so replication has stalled. If this'
                        ' persists, run `neoctl drop %s`, start it with an empty database, and run'
-                       ' `neoctl add all`. For a neoserver, follow "Replace a server\'s database"'
-                       ' in docs/operations.md instead' % node.id)
+                       ' `neoctl add all`. For a neoserver, follow'
+                       ' docs/operations.md#replace-a-servers-database instead' % node.id)
             return
         self._commit(node, size)
         self._written_at = node.now
