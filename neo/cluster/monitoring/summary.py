@@ -30,6 +30,8 @@ from .quorum_reserve import quorum_reserve
 
 Data = dict[str, Any]
 ID = '[MSAC][0-9]{1,11}'        # of a node
+# The settings of the nodes do not show in which direction the operator is changing them.
+NEXT_STEP = '. Next, unless you are going back to a secret: '
 
 
 class Nothing(Exception):
@@ -503,5 +505,5 @@ def summary(description: DescribeCluster.Answer) -> Data:
             'site': site(description),
             'release': oldest_release(description),
             'version': version(description),
-            'security': protection and protection.value + (step and '. Next: ' + step),
+            'security': protection and protection.value + (step and NEXT_STEP + step),
             'trouble': {node['id']: node['condition'] for node in found if node['condition']}}

@@ -74,12 +74,12 @@ def install(bundle: Bundle, options: Options) -> None:
         return
     if not record:
         print('Not checked: whether the cluster has the data of an existing site. Before you switch'
-              ' one, %s' % HOW_TO_CHECK)
+              ' one from another database, %s' % HOW_TO_CHECK)
     if record or zope:
         print('Next, restart the application')
     else:
-        print('Next, use %s/zope.conf in your zope.conf, or the URI in %s/uri'
-              % (directory, directory))
+        print('Next, use %s/zope.conf in your zope.conf, or the URI in %s/uri. If the application'
+              ' uses one of them already, only restart it' % (directory, directory))
 
 
 def _check_same_site(bundle: Bundle, directory: str, timeout: float) -> None:

@@ -72,6 +72,7 @@ def test_of_several_masters_none_is_the_primary_while_the_cluster_recovers():
 
 
 OPEN, TRUSTED, SECRET, ACCEPTS, CONNECTS, TLS = list(Protection)[1:]
+CHANGING = 'changing to TLS. Next, unless you are going back to a secret: '
 
 
 @pytest.mark.parametrize('master, storage, client, text', [
@@ -81,14 +82,14 @@ OPEN, TRUSTED, SECRET, ACCEPTS, CONNECTS, TLS = list(Protection)[1:]
     (SECRET, SECRET, SECRET, 'TLS with a shared secret'),
     (TLS, TLS, TLS, 'TLS'),
     (ACCEPTS, OPEN, 0,
-     'changing to TLS. Next: set NEO_TLS=accept (`tls = accept` in a file) on S1 (left)'),
+     CHANGING + 'set NEO_TLS=accept (`tls = accept` in a file) on S1 (left)'),
     (ACCEPTS, CONNECTS, 0,
-     'changing to TLS. Next: set NEO_TLS=connect (`tls = connect` in a file) on M1'),
-    (CONNECTS, CONNECTS, 0, 'changing to TLS. Next: give certificates to A1, C3'),
-    (CONNECTS, TLS, TLS, 'changing to TLS. Next: remove NEO_TLS and NEO_SECRET_FILE'
+     CHANGING + 'set NEO_TLS=connect (`tls = connect` in a file) on M1'),
+    (CONNECTS, CONNECTS, 0, CHANGING + 'give certificates to A1, C3'),
+    (CONNECTS, TLS, TLS, CHANGING + 'remove NEO_TLS and NEO_SECRET_FILE'
      ' (`tls` and `secret-file` in a file) on M1'),
     (ACCEPTS, SECRET, SECRET,
-     'changing to TLS. Next: set NEO_TLS=accept (`tls = accept` in a file) on A1, S1 (left)'),
+     CHANGING + 'set NEO_TLS=accept (`tls = accept` in a file) on A1, S1 (left)'),
 ])
 def test_who_may_connect(master, storage, client, text):
     told = {'M': master, 'S': storage, 'C': client, 'A': client}

@@ -181,12 +181,10 @@ def test_from_a_secret_to_certificates_and_back(tmp_path: Path) -> None:
         cluster.tls = secret
         cluster.start()
         wait_complete(cluster)
-        assert 'Next: set `tls = connect`' in change(our_secret, **secret, **certified,
-                                                     tls='accept')
+        assert 'set NEO_TLS=connect' in change(our_secret, **secret, **certified, tls='accept')
         with pytest.raises(ClusterRefused, match='the other side uses a secret'):
             cluster.client()
-        assert 'Next: give certificates to C' in change(our_secret, **secret, **certified,
-                                                        tls='connect')
+        assert 'give certificates to C' in change(our_secret, **secret, **certified, tls='connect')
         cluster.tls = certified
         assert change(our_certificate, **certified) == 'TLS'
         with pytest.raises(ClusterRefused, match='the other side uses certificates'):

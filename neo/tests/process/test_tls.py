@@ -171,7 +171,7 @@ def test_a_cluster_that_runs_gets_tls(folder: Path) -> None:
                 return summary(cluster.describe())['security']
         assert re.search(r'set NEO_TLS=connect .* on A\d .*, M1 .*, M2 .*, M3 .*, S1 .*, S2',
                          round('accept'))
-        assert re.search(r'Next: give certificates to C\d+( \([^)]*\))?$', round('connect'))
+        assert re.search(r': give certificates to C\d+( \([^)]*\))?$', round('connect'))
         cluster.tls = node
         assert round('only', **ours) == 'TLS'
         with closing(ZODB.DB(cluster.client(**ours))) as db, db.transaction() as connection:

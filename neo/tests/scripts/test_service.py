@@ -59,7 +59,8 @@ def the_life_of_a_server() -> None:
     said = shell(INSTALL)
     assert 'RUNNING' in neoctl(advised(said, 'For the status, run `neoctl print summary`'))
     said = shell('neoctl install neo-cluster/application.tar --restart', 1)
-    neoctl([*advised(said, 'install it with `neoctl install %s`'), '--user', 'nobody'])
+    said = neoctl([*advised(said, 'install it with `neoctl install %s`'), '--user', 'nobody'])
+    assert 'from another database' in said and 'only restart it' in said
     _switch_a_zope_with_data()
     assert shell('runuser -u nobody -- ' + COUNT) == '1\n'
     shell('runuser -u nobody -g neo -- neoctl -f /etc/neo/monitor.conf print cluster')
