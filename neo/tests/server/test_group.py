@@ -8,6 +8,7 @@ from ...local.control import CONF
 from ...protocol.limits import MiB
 from ...server.backups.admission import ASKING, Admission
 from ...server.members.membership import Standing
+from ...server.members.retired import Retired, RetiredNote
 from ...server.supervision.group import SHORT_LIST, Group, in_effect
 from ...server.volume import DATABASE, STATE, SavedCluster, Volume
 from ..full_disk import SmallDisk
@@ -193,3 +194,15 @@ def test_a_failed_move_shows_long_enough_for_the_restore_to_see_it(volume: Volum
     group = start(volume)
     group.note_unmovable('permission denied')
     assert group.state(is_busy=False).obstacle == 'permission denied'
+
+
+def test_the_state_names_the_retired_masters_once_they_have_no_vote(volume: Volume) -> None:
+    save_cluster(volume, 'M1 M2')
+    group = start(volume)
+    _, second = voting = volume.cluster().voting_masters
+    assert voting == (b'M1' * 8, b'M2' * 8)
+    RetiredNote(volume.path).add(volume.cluster(), {'M1', 'S1'}, Retired((second,)))
+    assert not group.state(is_busy=False).retired
+    save_cluster(volume, 'M1', replicas=0)
+    state = group.state(is_busy=False)
+    assert state.retired == (second,) and state.identity == b'i' * 16

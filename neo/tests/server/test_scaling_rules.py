@@ -113,7 +113,8 @@ def test_masters_that_are_down_leave_first_and_pending_storages_have_left() -> N
 
 def test_the_question_names_every_volume_that_still_has_data() -> None:
     assert 'b and c would leave the cluster, and the data on their 2 volumes' in loss(site())
-    assert 'b and c would' in loss(site(nodes={'S2': {'address': None}}))
+    with_silent_peers = site(nodes={'S2': {'address': None}})._replace(view=view(server('a')))
+    assert 'b and c would' in loss(with_silent_peers)
     gone: dict[str, Any] = {'address': None, 'state': NodeState.PENDING}
     alone = site(nodes=dict.fromkeys(['M2', 'M3', 'S2', 'S3'], gone))
     stayed = server('a', retired=(B, C))

@@ -4,7 +4,7 @@ from pathlib import Path
 
 from ...cluster.table.partition_table import PartitionTable
 from ...master.leading.state import State
-from ...protocol.types import CellState
+from ...protocol.types import CellState, Member
 from ...runtime.daemon.statefile import StateFile
 from ...scripts.server_processes import parser
 from ...server import settings
@@ -25,6 +25,8 @@ def save_cluster(volume: Volume, masters: str = 'M1 M2 M3', replicas: int = 1,
     with closing(StateFile(str(volume.path / STATE))) as file:
         state = State(file, 'main', b'i' * 16)
         state.put(cluster_id=SITE, table=table.pack())
+        state.put(members=tuple(Member(id, id.encode() * 8, id, None, True)
+                                for id in ('M1', 'M2', 'M3', 'S1')))
         if is_committed:
             state.put(in_force=table.pack())
         state.commit()
