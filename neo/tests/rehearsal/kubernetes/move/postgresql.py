@@ -19,7 +19,7 @@ DEFINITION = {
             'openAPIV3Schema': {'type': 'object', 'x-kubernetes-preserve-unknown-fields': True}}}]}}
 # As under the operator, the site's role owns its database, and has no other rights.
 START = '''
-export PATH=$PATH:/usr/lib/postgresql/17/bin PGDATA=/data/pgdata
+export PATH=$PATH:/usr/lib/postgresql/17/bin PGDATA=/run/postgresql/data
 initdb --encoding UTF8 --no-sync
 echo 'host all all all scram-sha-256' >> $PGDATA/pg_hba.conf
 postgres --single postgres <<END
@@ -69,7 +69,7 @@ def _resources(user: int) -> list[object]:
 
     container = {
         'name': 'postgres', 'image': IMAGE, 'command': ['bash', '-ec', START],
-        'volumeMounts': [{'name': 'data', 'mountPath': '/data'}],
+        'volumeMounts': [{'name': 'data', 'mountPath': '/run/postgresql'}],
         'readinessProbe': {'tcpSocket': {'port': 5432}, 'timeoutSeconds': 60},
         'securityContext': {'runAsNonRoot': True, 'runAsUser': user,
                             'allowPrivilegeEscalation': False, 'capabilities': {'drop': ['ALL']},
