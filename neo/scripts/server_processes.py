@@ -24,6 +24,7 @@ from ..runtime.network.listening import ListenError, listen
 from ..runtime.security.protection import ProtectionError
 from ..runtime.system.logs import Log, report
 from ..server import memory, settings
+from ..server.renaming import was_renamed
 from ..server.settings import Backup, Settings
 from ..server.supervision import notices
 from ..server.supervision.children import Mains
@@ -144,7 +145,10 @@ class Processes:
                      *[partial(self._run_job, job) for job in jobs])
 
     def _arguments(self, daemon: str) -> list[str]:
-        return in_effect(self._settings, self._volume).arguments(daemon)
+        arguments = in_effect(self._settings, self._volume).arguments(daemon)
+        if daemon != ADMIN and was_renamed(self._settings, self._volume):
+            arguments.append('--reset-masters')
+        return arguments
 
     def _master(self, channel: Channel) -> int:
         def attach(options: Namespace, master: Any, loop: Loop) -> None:
