@@ -5,7 +5,7 @@ from collections.abc import Callable
 
 from ..lab import Lab
 from ..mishaps import expect
-from . import accidents, changes, restores, shrinking, tenant, upkeep
+from . import accidents, changes, renaming, restores, shrinking, tenant, upkeep
 from .cluster import open_kubernetes
 from .site import Site
 
@@ -29,6 +29,7 @@ STEPS: dict[str, Callable[[Site], None]] = {
     'everything': restores.lose_everything,
     'reinstall': changes.reinstall,
     'certificates': upkeep.use_certificates,
+    'rename': renaming.rename,
 }
 ALWAYS = {'install', 'grow'}
 
