@@ -46,7 +46,7 @@ SERVICE = {
 PUBLISH_PAGES = '''
 kubectl exec -i deployment/plone-backend -- tee /tmp/publish.py <<END
 import transaction
-app.Plone.portal_workflow.setChainForPortalTypes(['Document'], ())
+app.Plone.portal_workflow.setChainForPortalTypes(['Document'], (), verify=False)
 transaction.commit()
 END
 kubectl exec deployment/plone-backend -- /app/docker-entrypoint.sh run /tmp/publish.py
