@@ -1,6 +1,7 @@
 """A second site, on a platform with rules: its operator has only the role `edit`, its pods get a
 user without a name, and a tool applies what `helm template` prints."""
 import json
+import shlex
 
 import yaml
 
@@ -21,13 +22,21 @@ mkdir {NAMESPACE}
 cp backup-aws.conf {NAMESPACE}
 ln -s ~/deploy {NAMESPACE}
 '''
+COMMIT = '''
+import os, ZODB
+from neo.client.Storage import Storage
+storage = Storage('neo-0.neo:10000', 'main', secret_file=os.environ['NEO_SECRET_FILE'])
+with ZODB.DB(storage).transaction() as connection:
+    connection.root.pod = os.uname().nodename
+'''
 AS_DEVELOPER = f'cd {NAMESPACE}; export KUBECONFIG=$PWD/kubeconfig; '
 
 
-def _wait_for_backup(site: Site) -> None:
-    check = f'kubectl -n {NAMESPACE} exec neo-0 -- neoctl print summary --check'
-    wait_until(lambda: site.kubernetes.run(check))
-    site.kubernetes.type(f'kubectl -n {NAMESPACE} exec neo-0 -- neoctl restore --in-place -n')
+def _commit_and_back_up(site: Site) -> None:
+    in_pod = f'kubectl -n {NAMESPACE} exec neo-0 -- '
+    wait_until(lambda: site.kubernetes.run(in_pod + 'neoctl print summary --check'))
+    site.kubernetes.run(in_pod + 'python3 -c ' + shlex.quote(COMMIT))
+    wait_until(lambda: site.kubernetes.run(in_pod + 'neoctl restore --in-place -n'))
 
 
 def install(site: Site) -> None:
@@ -45,7 +54,7 @@ def install(site: Site) -> None:
 
     kubernetes.type(*[AS_DEVELOPER + command
                       for command in site.lab.manual.block(PAGE, INSTALL, 1)])
-    _wait_for_backup(site)
+    _commit_and_back_up(site)
     user = kubernetes.run(f'kubectl -n {NAMESPACE} exec neo-0 -- id -u')
     expect(int(user) == USER, 'the pod runs as ' + user)
 
@@ -55,5 +64,5 @@ def install(site: Site) -> None:
         f'helm template neo deploy/helm/neo -n {NAMESPACE} -f {NAMESPACE}/neo.yaml'
         ' | kubectl apply -f -',
         f'timeout 600 kubectl -n {NAMESPACE} rollout status statefulset/neo')
-    _wait_for_backup(site)
+    _commit_and_back_up(site)
     kubernetes.run('kubectl delete namespace ' + NAMESPACE)
