@@ -151,10 +151,12 @@ class Processes:
         return arguments
 
     def _master(self, channel: Channel) -> int:
+        saved_masters = in_effect(self._settings, self._volume).saved_masters
+
         def attach(options: Namespace, master: Any, loop: Loop) -> None:
             metrics.listen(options, master, loop)
             notices.attach_to_master(master, loop, channel)
-            master.links.outlasts_refusals = bool(self._settings.peers)
+            master.links.outlasts_refusals = bool(self._settings.peers or saved_masters)
             _check_family(self._settings)
         return int(run_daemon(MASTER, '', self._arguments(MASTER), neomaster.check,
                               neomaster.make, attach))

@@ -112,6 +112,7 @@ class Settings:
     keep_history: str | None
     logs_json: bool
     is_verbose: bool
+    saved_masters: tuple[Address, ...] = ()     # the master gets these in place of `masters`
 
     @property
     def is_alone(self) -> bool:
@@ -176,6 +177,8 @@ class Settings:
         if daemon == MASTER:
             values = {'bind': readable(self.bind),
                       'state': os.path.join(self.directory, volume.STATE)}
+            if self.saved_masters:
+                values['masters'] = ' '.join(map(readable, self.saved_masters))
             # It applies only to a new cluster, which needs all of the listed masters.
             if self.own in self.masters:
                 values['autostart'] = str(len(self.masters))

@@ -18,6 +18,7 @@ from ..disk import exists, fsync_path, make_directories, open_as_owner, replace_
 from ..local.control import CONF, is_container
 from ..master.leading.state import State, StateError, Store
 from ..protocol.limits import MiB
+from ..protocol.types import Member
 from ..runtime.daemon.statefile import SavedState
 from ..storage import engine
 from ..storage.engine.interface import EngineError
@@ -99,7 +100,7 @@ class SavedCluster(NamedTuple):
     left_timelines: tuple[bytes, ...] = ()      # by forced starts
     voters: tuple[str, ...] = ()
     identity: bytes | None = None               # of this master
-    voting_masters: tuple[bytes, ...] = ()      # their identities
+    voting_masters: tuple[Member, ...] = ()
 
 
 class Volume:
@@ -221,8 +222,7 @@ class Volume:
             if values := saved.load():
                 state = State(cast(Store, saved), values.get('cluster'), b'')
                 if table := state.in_force:
-                    voting = [member.identity for member in state.members
-                              if member.id in table.masters]
+                    voting = [member for member in state.members if member.id in table.masters]
                     return SavedCluster(state.cluster_id, table.replicas + 1,
                                         is_sole=len(table.masters) == 1,
                                         timeline=history_of(table.cuts, state.history),

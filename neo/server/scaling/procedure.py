@@ -190,7 +190,8 @@ class ScalingDown:
         assert site.master is not None and site.storage is not None
         cluster = self._volume.cluster()
         answered = [peer.state.identity for peer in site.view.of_same_cluster]
-        identities = [identity for identity in (*cluster.voting_masters, *answered)
+        voting = [master.identity for master in cluster.voting_masters]
+        identities = [identity for identity in (*voting, *answered)
                       if identity is not None and identity != cluster.identity]
         hosts = *site.leaving_hosts, *[host for host, _ in self._members.peers]
         self._note.add(cluster, {site.master.id, site.storage.id},

@@ -2,6 +2,7 @@
 import os
 import time
 from contextlib import suppress
+from dataclasses import replace
 from math import inf
 
 from ...configuration.conf_syntax import UsageError
@@ -26,7 +27,19 @@ FULL = ('the disk of %s is full, so the files may well be intact. First free som
 
 def in_effect(settings: Settings, volume: Volume) -> Settings:
     """Until the growth has ended, no newcomer may get a vote, or keep the master from starting."""
-    return settings.alone() if volume.is_growing else settings
+    if volume.is_growing:
+        return settings.alone()
+    if settings.is_alone:
+        return replace(settings, saved_masters=_voting_masters(settings, volume))
+    return settings
+
+
+def _voting_masters(settings: Settings, volume: Volume) -> tuple[tuple[str, int], ...]:
+    """A server may get a list of one without a scale-down.  With that list, its master would refuse
+    the others when they return, and depose them again and again.  A copy of the volume at another
+    address must not call them."""
+    masters = tuple(master.address for master in volume.cluster().voting_masters if master.address)
+    return masters if len(masters) > 1 and settings.own in masters else ()
 
 
 class Group:

@@ -37,6 +37,9 @@ def attach_to_master(master: Master, loop: Loop, channel: Channel) -> None:
     def apply(message: Message) -> None:
         master.refusal = message['refusal']
         master.roster.retired_hosts = frozenset(message['retired_hosts'])
+        # It was started with the masters that voted then.  A forced start has left them out since.
+        if message['is_alone'] and len(master.fellows.configured) > 1:
+            master.membership.be_sole()
     master.refusal = STARTING
     master.adds_copies = True
     _follow(master, loop, channel, apply)

@@ -322,7 +322,8 @@ class Supervisor:
         refusal = with_file(self._admission.refusal(), self._neoctl)
         problems = self._problems()
         group = self._group
-        children.tell(children.master, refusal=refusal, retired_hosts=group.retired.hosts)
+        children.tell(children.master, refusal=refusal, retired_hosts=group.retired.hosts,
+                      is_alone=self._settings.is_alone and not group.short_list)
         why_down = with_file(group.standing.why_down, self._neoctl)
         if group.set_aside:
             why_down = refusal

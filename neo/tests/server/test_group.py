@@ -3,6 +3,8 @@ from contextlib import closing
 from pathlib import Path
 from typing import Any
 
+import pytest
+
 from ...configuration.options import MASTER
 from ...local.control import CONF
 from ...protocol.limits import MiB
@@ -199,10 +201,20 @@ def test_a_failed_move_shows_long_enough_for_the_restore_to_see_it(volume: Volum
 def test_the_state_names_the_retired_masters_once_they_have_no_vote(volume: Volume) -> None:
     save_cluster(volume, 'M1 M2')
     group = start(volume)
-    _, second = voting = volume.cluster().voting_masters
-    assert voting == (b'M1' * 8, b'M2' * 8)
+    first, second = [master.identity for master in volume.cluster().voting_masters]
+    assert (first, second) == (b'M1' * 8, b'M2' * 8)
     RetiredNote(volume.path).add(volume.cluster(), {'M1', 'S1'}, Retired((second,)))
     assert not group.state(is_busy=False).retired
     save_cluster(volume, 'M1', replicas=0)
     state = group.state(is_busy=False)
     assert state.retired == (second,) and state.identity == b'i' * 16
+
+
+@pytest.mark.parametrize('voters, given, expected', [
+    ('M1 M2 M3 M4', OWN, THREE), ('M1', OWN, OWN), ('M2 M3', OWN, OWN),
+    ('M1 M2', THREE, THREE)])
+def test_a_list_of_one_does_not_shut_out_the_masters_that_vote(volume: Volume, voters: str,
+                                                               given: str, expected: str) -> None:
+    save_cluster(volume, voters)
+    assert '--masters=' + expected in options_of_master(volume, given)
+    assert bool(in_effect(start_with(volume, given), volume).saved_masters) == (given != expected)

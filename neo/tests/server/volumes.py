@@ -4,7 +4,7 @@ from pathlib import Path
 
 from ...cluster.table.partition_table import PartitionTable
 from ...master.leading.state import State
-from ...protocol.types import CellState, Member
+from ...protocol.types import Address, CellState, Member
 from ...runtime.daemon.statefile import StateFile
 from ...scripts.server_processes import parser
 from ...server import settings
@@ -16,6 +16,8 @@ OWN = '127.0.0.1:10100'
 OTHERS = '127.0.0.1:10200 127.0.0.1:10300'
 THREE = OWN + ' ' + OTHERS
 SITE = b'site' * 4
+MEMBERS = tuple(Member(id, id.encode() * 8, id, Address('127.0.0.1', port) if port else None, True)
+                for id, port in [('M1', 10100), ('M2', 10200), ('M3', 10300), ('M4', None)])
 
 
 def save_cluster(volume: Volume, masters: str = 'M1 M2 M3', replicas: int = 1,
@@ -25,8 +27,7 @@ def save_cluster(volume: Volume, masters: str = 'M1 M2 M3', replicas: int = 1,
     with closing(StateFile(str(volume.path / STATE))) as file:
         state = State(file, 'main', b'i' * 16)
         state.put(cluster_id=SITE, table=table.pack())
-        state.put(members=tuple(Member(id, id.encode() * 8, id, None, True)
-                                for id in ('M1', 'M2', 'M3', 'S1')))
+        state.put(members=MEMBERS)
         if is_committed:
             state.put(in_force=table.pack())
         state.commit()
