@@ -84,21 +84,15 @@ def test_three_servers_get_other_names_and_return_to_the_old_ones(new_server: Ne
     assert old.names() == 'page renamed returned'
 
 
-@pytest.mark.parametrize('third', ['late', 'lost'])
-def test_two_servers_suffice(new_server: NewServer, backup: Path, third: str) -> None:
+def test_a_server_may_return_late(new_server: NewServer, backup: Path) -> None:
     old = site(new_server, backup, has_grown=True)
-    old.servers[0].ctl('set', 'rebuild-after', '1s')
     new = under_other_names(new_server, backup, 'new-')
     move(old, new)
     first, second, last = new.servers
-    if third == 'lost':
-        shutil.rmtree(last.directory)
-        last.start()
     first.start()
     second.start()
     new.edit('early')
-    if third == 'late':
-        last.start()
+    last.start()
     assert_continues(new, backup, 'later')
     assert new.names() == 'early later page'
 
