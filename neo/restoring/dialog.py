@@ -14,6 +14,7 @@ from ..cli.identity import portrait
 from ..cli.progress import Progress
 from ..client.exception import StorageClosed
 from ..cluster.formatting import printable
+from ..cluster.nodes.discovery import NO_PRIMARY_MASTER
 from ..commands.base.connection import connection_by_file, settings_by_file
 from ..configuration.client_options import complete_client, connection_settings, credentials
 from ..copying.patience import Patience
@@ -40,7 +41,9 @@ class RestoreDialog:
 
     def __init__(self, request: RestoreRequest, conf: str, location: Location, access: Access,
                  confirm: Confirm) -> None:
-        configure_command(logging.StreamHandler(sys.stdout))
+        handler = logging.StreamHandler(sys.stdout)
+        handler.addFilter(_is_worth_showing)
+        configure_command(handler)
         self._request = request
         self._location = location
         self._confirm = confirm
@@ -112,6 +115,12 @@ class RestoreDialog:
 
     def _check_worth_waiting(self, description: DescribeCluster.Answer) -> None:
         """Raise GaveUp if more is known than the description says.  Another thread calls this."""
+
+
+def _is_worth_showing(record: logging.LogRecord) -> bool:
+    """A truncation disconnects the restore's own client, which then misses the primary for a
+    moment.  If that lasts, the client also says for whom it is waiting."""
+    return NO_PRIMARY_MASTER + ' at ' not in record.getMessage()
 
 
 def _refuse(cluster: str, loss: str) -> None:

@@ -3,6 +3,7 @@ import gc
 import math
 from argparse import ArgumentTypeError
 from collections.abc import Callable
+from functools import partial
 from typing import TYPE_CHECKING
 
 from ..cli.confirmation import guard, is_terminal
@@ -59,6 +60,9 @@ class Restore(SetupCommand):
         self.refuse_json()
 
     def act(self) -> None:
+        from ..server.restores.waiting import wait_for_own_server
+        if directory := self._expected_directory():
+            wait_for_own_server(directory, partial(print, flush=True))
         directory = control.directory_of(self.general_options.file)
         if directory is None or self.general_options.address:
             from ..setup import previous_release
@@ -66,6 +70,16 @@ class Restore(SetupCommand):
             previous_release.refuse_installed(ETC)
             raise UsageError(NO_SERVER)
         self._restore_server(directory)
+
+    def _expected_directory(self) -> str | None:
+        """In a container that has just started, the server has not written its file yet."""
+        options = self.general_options
+        if options.address:
+            return None
+        directory = control.directory_of(options.file)
+        if directory is None and options.file is None and control.is_container():
+            return control.default_directory()
+        return directory
 
     def request(self) -> 'RestoreRequest':
         """Raises UsageError.  The parser leaves these values alone, because they need ZODB."""
@@ -91,7 +105,7 @@ class Restore(SetupCommand):
 
     def _restore_server(self, directory: str) -> None:
         """Setting its files aside is a question of its own."""
-        from ..server.restores import restore
+        from ..server.restores import command
         cluster = settings_of(self.general_options).value('cluster', str)
 
         def confirm(loss: str, about: str) -> None:
@@ -100,7 +114,7 @@ class Restore(SetupCommand):
         request = self.request()
         keep_private()
         gc.freeze()                     # the site waits for the exit, too
-        restore.run(request, directory, confirm)
+        command.run(request, directory, confirm)
 
 
 def _parsed[T](option: str, parse: Callable[[str], T], text: str) -> T:

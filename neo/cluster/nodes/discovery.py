@@ -12,6 +12,7 @@ from .master_list import may_be_listed
 from .misdirection import Refusals
 from .node import Node, handles
 
+NO_PRIMARY_MASTER = 'no primary master'
 TIMER = 'primary'               # it comes when the next address is to be tried
 # Of what a master answers to who connects: nothing that trying again could change.  After any
 # other refusal ("not ready", "not the primary") the next one is asked.
@@ -38,7 +39,7 @@ class Seek:
     is one line until the trouble is another, and, for daemons, the same now and then with the time
     that it has lasted."""
 
-    def __init__(self, masters, remind=False, timer=TIMER, missed='no primary master'):
+    def __init__(self, masters, remind=False, timer=TIMER, missed=NO_PRIMARY_MASTER):
         # As they were given, and those that masters have told of: replaced as a whole.
         self.masters = tuple([tuple(address) for address in masters])
         self._given = self.masters

@@ -51,6 +51,20 @@ class AllVolumes:
             return 'empty volumes on ' + hosts(view.empty)
         return self._members.describe_cluster().reason or 'it is starting'
 
+    def awaited(self) -> str:
+        """Return the servers that have yet to answer.  A running site needs none of them."""
+        view = self.view()
+        if not view.absent or view.own.is_running and not view.own.state.awaits_restore:
+            return ''
+        return 'an answer from ' + ' and '.join(sorted(absent.host for absent in view.absent))
+
+    def with_commits(self, has_data: bool) -> list[str]:
+        """Return the hosts whose files may have commits.  A volume also awaits a restore if it has
+        only lost the file of its master."""
+        return [member.host for member in self.view().members
+                if not member.state.awaits_restore or member.state.last_commit
+                or has_data and member.is_running]
+
     def why_not_begin(self) -> str | None:
         """A running site is restored without its absent members, but a lost one is not."""
         own = self._members.describe(self._members.own).state

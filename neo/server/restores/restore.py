@@ -6,20 +6,17 @@ from contextlib import closing, suppress
 from dataclasses import replace
 from pathlib import Path
 
-from transaction.interfaces import TransientError
-from ZODB.POSException import POSError
 
-from ...backup.location import InDirectory, Location, parse_location
+from ...backup.location import Location
 from ...backup.store.errors import NotEncrypted, WrongKey
 from ...cli.identity import applications_of, portrait
 from ...client.exception import NEOStorageError
 from ...cluster.ids import tid_text, utc
 from ...cluster.monitoring.health import is_restoring
-from ...commands.base.locking import locked
 from ...commands.resume import NEW_BACKUP
 from ...configuration.conf_syntax import UsageError
 from ...copying.patience import GaveUp, KeepsExiting
-from ...history.errors import MigrationError, reason
+from ...history.errors import reason
 from ...local import control
 from ...protocol.packets import DescribeCluster
 from ...protocol.types import ClusterState, NodeKind
@@ -36,79 +33,31 @@ from ...restoring.procedure import Plan, Unchanged
 from ...restoring.recovery import NO_CLUSTER
 from ...restoring.request import RestoreRequest
 from ...restoring.resolve import Offer
-from ..backups.admission import ON_ALL_SERVERS, REFRESH, with_file
+from ...runtime.ask import NoAnswer
+from ..backups.admission import with_file
 from ..backups.backup_place import FAILURES, BackupPlace
 from ..backups.lookout import Lookout
 from ..backups.pause import Pause
 from ..backups.right_to_write import Record
 from ..members.members import Members
-from ..memory import release_free_memory, use_one_arena
+from ..memory import release_free_memory
 from ..own_cluster import OwnCluster
 from ..predecessors import Predecessors
 from ..supervision.group import FULL
-from ..volume import Volume, how_to_return
+from ..volume import Volume
+from . import earlier_files, waiting
 from .all_volumes import AllVolumes
 from .new_files import DAMAGED, Findings
 from .replacement import Planner, Replacement
 
 START = 30.0                    # seconds in which an intact cluster is running
-NO_BACKUP = ('this server has no backup. To restore the site here, give it the place of the backup,'
-             ' and start it again. For a staging copy, ' + REFRESH)
 TAKEOVER = ('this server would continue the backup in %s, which another volume has written until'
             ' %s. If that is production, and this is a copy, do not go on')
-# `docker exec` does not end a command whose terminal has closed.  The image has no `kill` program.
-ORPHAN = "If its terminal is gone, end it with `sh -c 'kill %d'`, and repeat this command"
 GROWN = ('this cluster has other machines, whose copies a restore must not ignore: see "Emergencies'
          ' on several machines" in docs/growing.md')
-DELETED = 'the earlier files were deleted, because the disk had no room to keep them'
-ELSEWHERE = ('this server has no backup. Run this command on the server that has it, or give all'
-             ' servers the same bucket')
 NOT_ENCRYPTED = ('the backup in %s is not encrypted, and a server with NEO_ENCRYPTION_KEY reads'
                  ' only encrypted ones. Restore it on a server without that variable')
-AS_SERVER = "a restore runs as the server's user, who cannot read %s: "
-HIDDEN_CODE = AS_SERVER + 'use the neoctl that is installed with the server'
-HIDDEN_SOURCE = AS_SERVER + 'give it to user %d, in a directory which that user can enter'
 SEE_LOG = 'The log of the server says why. Remove that cause, and repeat this command'
-
-
-def run(request: RestoreRequest, directory: str, confirm: Confirm) -> None:
-    """Restore the neoserver with this data directory, which knows the place of the backup.  Raises
-    UsageError, NoAnswer and the like, and whatever `confirm` raises."""
-    use_one_arena()
-    conf = os.path.join(directory, control.CONF)
-    try:
-        with (closing(control.Control(directory)) as server,
-              locked(conf, 'another restore is running', ORPHAN)):
-            # The server's variables can name a program to run, and it owns the directories.
-            if server.become_its_user():
-                _check_readable(request)
-            facts = server.ask(control.DESCRIBE)
-            if facts['place'] is None:
-                raise UsageError(ELSEWHERE if facts.get('peers') else NO_BACKUP)
-            os.environ.update(facts['environment'])
-            place = parse_location(facts['place'])
-            with (closing(BackupPlace(place, facts['key_file'], directory)) as backup,
-                  closing(ServerRestore(request, directory, server, backup, confirm)) as restore):
-                restore.run()
-    except (POSError, OSError) as error:
-        raise UsageError(reason(error)) from error
-    except (MigrationError, TransientError) as error:
-        raise UsageError(str(error)) from error
-
-
-def _check_readable(request: RestoreRequest) -> None:
-    """Some modules are imported only when the restore is under way."""
-    for module in os.__file__, __file__:
-        if not os.access(module, os.R_OK):
-            raise UsageError(HIDDEN_CODE % module)
-    source = request.source
-    if isinstance(source, InDirectory):
-        try:
-            os.scandir(source.path).close()
-        except PermissionError:
-            raise UsageError(HIDDEN_SOURCE % (source, os.geteuid())) from None
-        except OSError:                 # the restore itself reports that
-            pass
 
 
 class ServerRestore(RestoreDialog):
@@ -135,6 +84,7 @@ class ServerRestore(RestoreDialog):
         self._was_damaged = False               # when the present attempt began
         self._has_met_damage = False            # a storage may report that only for a moment
         self._has_consent = self._is_restored = self._has_new_files = False
+        self._can_return = False                # to a site in the files that are replaced
         self._neoctl = facts['neoctl']
         self._has_lost_backup = bool(facts.get('has_lost_backup'))
 
@@ -158,6 +108,7 @@ class ServerRestore(RestoreDialog):
             raise
 
     def _restore(self) -> None:
+        waiting.wait_for(self._awaited, waiting.SERVERS, self.show)
         if self._all_volumes and (why := self._all_volumes.why_not_begin()):
             raise UsageError(why)
         self._check_key()
@@ -190,6 +141,15 @@ class ServerRestore(RestoreDialog):
         self._server.ask(control.ADMIT)
         if self._all_volumes and (refusal := self._all_volumes.wait_admitting(START)):
             raise UsageError('the site is restored, but ' + refusal)
+
+    def _awaited(self) -> str:
+        try:
+            if self._all_volumes:
+                return self._all_volumes.awaited()
+            self._admin.describe()
+        except NoAnswer:
+            return 'the nodes of this server to start'
+        return ''
 
     def _note_predecessors(self) -> None:
         """The other members copy them from this one, when they learn of the restore."""
@@ -249,7 +209,9 @@ class ServerRestore(RestoreDialog):
         location = self._location_to_read()
         for line in listing(self._backups, location, time.time(), True):
             self.show(line)
-        for line in self._plan(location, findings)[1]:
+        replacement, lines = self._plan(location, findings)
+        lines += earlier_files.warnings(self._with_commits(findings), replacement.keeps_files)
+        for line in lines:
             self.show(line)
 
     # -- which files ------------------------------------------------------------------------------
@@ -361,7 +323,7 @@ class ServerRestore(RestoreDialog):
         self.show('%s, so the restore continues on new files' % findings.why_replace())
         for risk in replacement.risks:
             self.show(risk)
-        self._onto_new_files(replacement, can_return=False)
+        self._onto_new_files(replacement)
 
     def _restore_and_claim(self, restore: InPlaceRestore) -> None:
         """A backup that cannot be written, as on a full disk, must not keep the site down."""
@@ -466,6 +428,13 @@ class ServerRestore(RestoreDialog):
         action = '%s. %s' % (findings.why_replace(), replacement.action)
         return replacement, [action, *replacement.risks]
 
+    def _with_commits(self, findings: Findings) -> list[str]:
+        """Return the hosts whose files may have commits."""
+        if self._all_volumes:
+            return self._all_volumes.with_commits(findings.has_data)
+        is_empty = self._volume.awaits_restore and not findings.has_data
+        return [] if is_empty else [earlier_files.LONE]
+
     def _agree(self, findings: Findings) -> Replacement:
         """Return a plan that the operator has accepted, and that still holds."""
         self._pause.end()
@@ -480,11 +449,12 @@ class ServerRestore(RestoreDialog):
         if findings.has_data and last != replacement.point.last_tid:
             lines.append('the site would lose any of its commits that this point lacks. Its last'
                          ' commit is ' + tid_text(last))
+        with_commits = self._with_commits(findings)
+        self._can_return = bool(with_commits)
         if undoing:
             lines.append('the present data is backed up, so this can be undone')
-        elif not replacement.keeps_files:
-            lines.append('THIS CANNOT BE UNDONE: the files may have commits that the backup lacks.'
-                         ' To keep them, first copy them to another disk')
+        else:
+            lines += earlier_files.warnings(with_commits, replacement.keeps_files)
         about = portrait(description) if description and description.last_tid else ''
         with self._pause.lifted():
             self._confirm('\n'.join([*lines, *self._takeover()]), about)
@@ -537,27 +507,23 @@ class ServerRestore(RestoreDialog):
                           % ', '.join(applications))
             wait_for_applications(self._admin, seconds)
 
-    def _onto_new_files(self, replacement: Replacement, can_return: bool = True) -> None:
+    def _onto_new_files(self, replacement: Replacement) -> None:
         """From here on, no refusal may claim that nothing was changed."""
         whereabouts = []
 
         def note(host: str, aside: Path) -> None:
-            where = 'the earlier files are in %s' % aside
-            if can_return:
-                where += '. They may have commits that the backup lacks. ' + how_to_return(aside)
-            if host:
-                where = 'on the server %s, %s%s' % (host, where, ON_ALL_SERVERS * can_return)
+            where = earlier_files.whereabouts(host, aside, self._can_return)
             whereabouts.append(where)
             self.show(where + '. Delete them once you have checked the site')
 
         if self._all_volumes:
             self._all_volumes.replace(note)
         elif replacement.keeps_files:
-            note('', Path(self._server.ask(control.SET_ASIDE)['directory']))
+            note(earlier_files.LONE, Path(self._server.ask(control.SET_ASIDE)['directory']))
         else:
             self._server.ask(control.DISCARD)
-            whereabouts.append(DELETED)
-            self.show(DELETED)
+            whereabouts.append(earlier_files.DELETED)
+            self.show(earlier_files.DELETED)
         self._has_new_files = True
         self._has_consent = False
         try:

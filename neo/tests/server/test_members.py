@@ -316,7 +316,8 @@ def lost_site(new_server: NewServer, backup: Path, has_all_backups: bool) -> tup
 
 @release
 @pytest.mark.parametrize('has_all_backups', [True, False])
-def test_all_volumes_are_lost(new_server: NewServer, backup: Path, has_all_backups: bool) -> None:
+def test_all_volumes_are_lost(new_server: NewServer, backup: Path, has_all_backups: bool,
+                              capfd: pytest.CaptureFixture[str]) -> None:
     trio, message = lost_site(new_server, backup, has_all_backups)
     first, second, third = trio.servers
     if has_all_backups:
@@ -325,9 +326,17 @@ def test_all_volumes_are_lost(new_server: NewServer, backup: Path, has_all_backu
         restore = advised(message, 'If the volumes are lost, run `neoctl restore --in-place`')
         assert 'the server that has it' in first.ctl(*restore, '-y', status=1)
     second.stop()
-    assert 'Start every server' in third.ctl(*restore, '-y', status=1)
-    second.start().wait_status('the site is in the backup')
-    third.ctl(*restore, '-y')
+    with third.popen('neoctl', *restore, '-y') as command:
+        said: list[str] = []
+
+        def has_said(text: str) -> bool:
+            said.extend(capfd.readouterr())
+            return text in ''.join(said)
+
+        wait_for(lambda: has_said('for an answer from ' + second.host), 'the wait')
+        second.start()
+    assert has_said('is restored') and command.returncode == 0, ''.join(said)
+    assert not has_said('may have commits')
     assert trio.names() == 'page'
     trio.wait_redundant()
     first.wait_status('OK', 90)
@@ -361,9 +370,12 @@ def test_two_volumes_are_lost(new_server: NewServer, backup: Path, restorer: int
     make_silent(backup)
     server = trio.servers[restorer]
     if not empties_third:
-        assert 'would be set aside on the volume of each' in server.ctl('restore', status=1)
+        question = server.ctl('restore', status=1)
+        assert 'would be set aside on the volume of each' in question
+        assert 'the present files on %s may have commits' % third.host in question
         assert not kept(third)
     said = server.ctl(*restore, '-y')
+    assert said.count('may have commits') == (not empties_third)
     assert trio.names() == 'page'
     if not empties_third:
         aside, = kept(third)

@@ -18,7 +18,7 @@ from ...cli.confirmation import Declined
 from ...configuration.conf_syntax import UsageError
 from ...local.control import CONF
 from ...protocol.limits import MiB
-from ...server.restores.restore import run as run_restore
+from ...server.restores.command import run as run_restore
 from ...server.volume import DATABASE, Volume
 from ..advice import advised
 from ..backup.installation import ASKED, damage, question_in
