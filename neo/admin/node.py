@@ -284,6 +284,7 @@ class Admin(Node):
             refusal=self._refusal(ids),
             clock_gaps=() if ids is None else ids.clock_gaps,
             floor=self.floor,
+            old_backups=self.server.old_backups if self.server else (),
             awaits_start=self.awaits_start and self.primary is not None and not self.primary.silent)
 
     def _refusal(self, ids: DescribeIds.Answer | None) -> Refusal | None:

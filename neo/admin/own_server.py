@@ -21,6 +21,7 @@ class OwnServer:
     cluster_id: bytes | None
     state: ServerState | None = None
     why_down: str = ''
+    old_backups: tuple[str, ...] = ()           # lines for the status
 
     def is_stranger(self, cluster_id: bytes | None) -> bool:
         """The server's backup and its commands must not reach another cluster of the same name."""

@@ -195,6 +195,8 @@ def _activities(found: Data) -> Rows:
             yield 'backup', '%(text)s: as of %(time)s, up to %(tid)s' % backup
         else:
             yield 'backup', backup['text']
+    for text in found['old_backups']:
+        yield 'old backup', printable(text)
     if found['following']:
         yield 'following', found['following']['text']
     site = found['site'] or {}

@@ -46,7 +46,7 @@ NEEDS_KEEP = '--trust-clock is an option of --keep'
 LOCATION = 'blob_store', 'blob_endpoint'        # of referenced blobs
 LIKE_URL = re.compile(r's3:|s3//|[a-z][a-z0-9]*://', re.IGNORECASE)
 # The options that people type as commands.  Others, such as `full`, are likely directory names.
-JOB_WORDS = 'list', 'check', 'restore', 'expire', 'refresh', 'help', 'version'
+JOB_WORDS = 'list', 'check', 'restore', 'expire', 'remove', 'refresh', 'help', 'version'
 # `tids` cannot replace this.  As for repozo, the minute is optional here, which is too ambiguous
 # for `truncate`, and such a date means the latest state if the whole backup is older.
 REPOZO_DATE = re.compile(r'(\d{4}-\d\d-\d\d)-(\d\d)(?:-(\d\d))?(?:-(\d\d))?( +\S+|Z)?')
@@ -58,6 +58,7 @@ TAKES = {
     '--expire': ('expire', 'keep', 'trust_clock', 'dry_run', 'lost_blobs'),
     EXPIRE_WITH_CLUSTER: (*CLUSTER, 'expire', 'keep', 'trust_clock', 'dry_run', 'lost_blobs'),
     DECISION: ('make_default', 'branch'),
+    '--remove': ('remove', 'dry_run'),
     '--list': ('list',),
     '--check': ('check', *LOCATION),
     COMPARE: (*CLUSTER, 'check', 'branch', 'background_share', *LOCATION),
@@ -74,7 +75,7 @@ TAKES = {
 GROUPS = {
     'make a backup': ('follow', 'interval', 'full', 'background_share', 'reference_blobs',
                       'include_blobs', 'make_default'),
-    'expire old points in time': ('keep', 'expire', 'trust_clock'),
+    'expire old points in time': ('keep', 'expire', 'trust_clock', 'remove'),
     'list or check a backup': ('list', 'check'),
     'restore': ('restore', 'at', 'branch', 'no_history', 'no_blobs', 'compress', 'refresh',
                 'standby', 'object', 'to_filestorage', 'blob_dir'),
@@ -85,6 +86,7 @@ EXPIRED = 'with --keep, old points in time'
 DESTROYS = {'a backup': EXPIRED, '--expire': EXPIRED, EXPIRE_WITH_CLUSTER: EXPIRED,
             '--list': HARMLESS, '--check': HARMLESS, COMPARE: HARMLESS, DECISION: HARMLESS,
             '--restore': HARMLESS, '--standby': HARMLESS, '--to-filestorage': HARMLESS,
+            '--remove': 'with --remove, an old backup',
             '--refresh': REFRESHED, '--object': "with --object, the object's current state"}
 
 
@@ -176,6 +178,8 @@ def parser() -> Parser:
         ' account does; can be repeated')
     add('--expire', action='store_true', help='only apply --keep, and make no backup; this needs no'
         ' cluster')
+    add('--remove', action='store_true', help='delete this old backup, which a restore has left'
+        ' behind and the summary names; run it beside a neoserver of the site')
     add('--list', action='store_true', help='show which points in time can be restored')
     add('--check', action='store_true', help='read all files, and report any damage; with -f, -m or'
         ' -c, also compare the backup with that cluster')
@@ -190,7 +194,8 @@ def parser() -> Parser:
     add('--object', metavar='OID', type=typed(oid), help='restore only this object, and any deleted'
         ' objects that it refers to, in a new transaction; requires --at')
     declare(result, '; '.join(sorted({*DESTROYS.values()} - {HARMLESS})),
-            'change nothing: show what --keep would remove, or what --object or --refresh would do')
+            'change nothing: show what --keep or --remove would delete, or what --object or'
+            ' --refresh would do')
     add('--at', metavar='WHEN', type=points, help='point in time to restore: a tid, or a time with'
         ' its zone, such as "2026-12-31 14:30 +01:00"; also `yyyy-mm-dd-hh[-mm[-ss]] UTC`, as for'
         ' repozo (default: the latest)')

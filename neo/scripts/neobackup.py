@@ -10,6 +10,7 @@ from ..cli.confirmation import guard, is_terminal
 from ..cluster.formatting import printable
 from ..cluster.ids import tid_text
 from ..configuration.conf_syntax import UsageError
+from ..local import control
 from ..restoring.advice import offer_text
 from ..restoring.backups import Backups
 from ..restoring.catalog import Point
@@ -18,10 +19,12 @@ from ..restoring.generations import LatestInDoubt
 from ..restoring.one_object import restore_object
 from ..restoring.places import place_at
 from ..restoring.procedure import Target, execute, plan
+from ..restoring.recovery import NO_CLUSTER
 from ..restoring.request import RestoreRequest
 from ..restoring.resolve import Offer, Request
 from ..restoring.targets import ClusterTarget, FileTarget
 from ..runtime.system.output import program
+from ..server.backups import removing
 from .backup_options import RestoreCommands, copy_options, oid, parse, parser, time_to_keep
 from .backup_program import BackupProgram
 
@@ -33,7 +36,19 @@ class Command(BackupProgram):
     def run(self, job: str) -> int:
         if self.options.restore:
             return self.restore()
+        if self.options.remove:
+            return self.remove()
         return self.run_job(job, self.options.location)
+
+    def remove(self) -> int:
+        options = self.options
+        confirm = partial(guard, options, question='Delete it?', unasked='refuse')
+        try:
+            removing.remove(options.location, control.directory_of(options.file), self.access,
+                            self.console, None if options.dry_run else confirm)
+        except NO_CLUSTER as error:
+            raise BackupError(str(error)) from error
+        return 0
 
     def restore(self) -> int:
         options = self.options

@@ -34,12 +34,13 @@ function overview(summary) {
   if (summary.site?.text) found.push(['Site', summary.site.text])
   if (summary.following) found.push(['Standby of', summary.following.text])
   if (summary.backup) found.push(['Last backup', summary.backup.text])
+  for (const text of summary.old_backups) found.push(['Old backup', text])
   if (['ordered', 'running'].includes(summary.pack?.state)) found.push(['Pack', pack(summary.pack)])
   if (summary.version && !summary.version.finalized) found.push(['Version', summary.version.text])
   if (summary.security) found.push(['Protection', summary.security])
   return found.flatMap(([name, value]) => {
     const pair = element('div')
-    pair.append(element('dt', name), element('dd', value))
+    pair.append(element('dt', name), prose('dd', String(value)))
     return [pair]
   })
 }

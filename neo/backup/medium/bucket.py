@@ -91,6 +91,10 @@ class BucketMedium(Medium):
         with self._permitted(name):
             self.client.delete([name])
 
+    def remove_all(self, names: Collection[str]) -> None:
+        with self._permitted(''):
+            self.client.delete(names)
+
     @contextmanager
     def _permitted(self, name: str) -> Iterator[None]:
         try:

@@ -113,6 +113,11 @@ class Medium(ABC):
     def remove(self, name: str) -> None:
         """Remove a file, if it exists.  Raises PermissionError if that is not allowed."""
 
+    def remove_all(self, names: Collection[str]) -> None:
+        """Remove many files, in any order."""
+        for name in names:
+            self.remove(name)
+
     def close(self) -> None:
         """Release connections."""
         return

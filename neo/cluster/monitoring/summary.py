@@ -500,6 +500,7 @@ def summary(description: DescribeCluster.Answer) -> Data:
             'last_tid': last(description, description.last_tid),
             'last_time': moment(description.last_tid),
             'backup': backup(description),
+            'old_backups': list(description.old_backups),
             'jobs': {problem.job: problem.text for problem in description.jobs},
             'following': following(description),
             'site': site(description),

@@ -35,8 +35,8 @@ FIXED_EARLIER = ('an earlier run of this command has chosen the point. The backu
                  ' at %s: for another point, use --at')
 NOT_THE_TIME = ('the backup does not have the requested time, and cannot tell what was committed'
                 ' after its last transaction')
-EARLIER = ('The backup of the lost cluster is in %s, where nothing expires any more: delete it once'
-           ' the new backup is complete, and you no longer need its points in time')
+EARLIER = ('The backup of the lost cluster is in %s, where nothing expires any more. The summary'
+           ' says how to remove it')
 WAITING = 'the restore is verified: stop the applications now (%s). Waiting for that'
 
 

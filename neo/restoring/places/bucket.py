@@ -1,4 +1,5 @@
 """A prefix in a bucket as the place of a site.  Each cluster has a generation below it."""
+import re
 from collections.abc import Callable
 from contextlib import closing, suppress
 
@@ -9,7 +10,9 @@ from ...client.exception import BucketRefused
 from ...commands.base.connection import Connection
 from ..generations import NAME, Generations
 from ..recovery import describe_running, has_data_of_site
-from .interface import SitePlace
+from .interface import REPLACED, SitePlace
+
+OF_REPLACED_DATA = re.compile(REPLACED % '[0-9a-f]{8}')
 
 
 class SiteBucket(SitePlace):
@@ -60,6 +63,16 @@ class SiteBucket(SitePlace):
             return [generation.url for generation in self._generations().written
                     if generation.number < int(found[1])]
         return []
+
+    def left_behind(self, in_use: Location) -> list[Location]:
+        with self._medium() as medium:
+            names = list(medium.client.subdirectories())
+        numbers = {name: int(found[1]) for name in [*names, in_use.name]
+                   if (found := NAME.fullmatch(name))}
+        earlier = sorted((number, name) for name, number in numbers.items()
+                         if number < numbers[in_use.name])
+        replaced = sorted(filter(OF_REPLACED_DATA.fullmatch, names))
+        return [self.location.child(name) for name in [name for _, name in earlier] + replaced]
 
     def other_layout(self) -> Location | None:
         with self._medium() as medium:

@@ -25,6 +25,7 @@ EARLIER = 'earlier-%s'          # the backup of a lost cluster
 MOVING = 'moving-%s'            # the same, until it is complete
 SEPARATING = 'separating-%s'    # the backup of a new cluster, until it has become REPLACED
 ID = '[0-9a-f]' * 8
+LEFT_BEHIND = re.compile(r'(earlier|replaced)-%s(\.[0-9]+)?' % ID)
 OWN_FOLDER = re.compile(r'(earlier|moving|replaced|separating)-%s(\.[0-9]+)?|lost\+found|%s'
                         % (ID, WRITER))
 
@@ -90,6 +91,10 @@ class SiteDirectory(SitePlace):
                 if directory.intact:
                     return max(file.time for file in directory.intact.values()), last
         return time_of(last), last
+
+    def left_behind(self, in_use: Location) -> list[Location]:
+        names = filter(LEFT_BEHIND.fullmatch, sorted(os.listdir(self._path)))
+        return [self.location.child(name) for name in names]
 
     def other_layout(self) -> Location | None:
         """Of several, return the one with the latest transaction."""

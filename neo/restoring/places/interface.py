@@ -48,6 +48,11 @@ class SitePlace(ABC):
         """Return the backups of the clusters before the one with this backup, oldest first."""
 
     @abstractmethod
+    def left_behind(self, in_use: Location) -> list[Location]:
+        """Return the backups in which nothing expires any more, even partly removed ones: those of
+        earlier clusters, and of replaced data.  In a bucket, this costs one request."""
+
+    @abstractmethod
     def other_layout(self) -> Location | None:
         """Return a backup that is one level away from where this place keeps them."""
 

@@ -59,5 +59,5 @@ def _take_over(site: BackupPlace, directory: str) -> str:
         if record and not is_own:
             site.writer.give_up(site.writer.read())
         raise
-    return text + ('. The earlier backup is in %s, where nothing expires any more: delete it once'
-                   ' you no longer need its points in time' % earlier)
+    return text + ('. The earlier backup is in %s, where nothing expires any more. The summary'
+                   ' says how to remove it' % earlier)

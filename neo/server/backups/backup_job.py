@@ -133,6 +133,9 @@ class BackupJob:
         lookout = self._candidacy.lookout
         if has_backup:
             lookout.remember_backup(self._heartbeat.record)
+            # Until the request has replaced this handler, a stop would end it without saving.
+            if signal.getsignal(signal.SIGTERM) is not _raise_stopped:
+                self._candidacy.unsaved.end()
         elif lookout.has_seen_backup(self._heartbeat.record):
             self._is_interrupted = True         # the next job reports it
             raise BackupError('the files in %s have vanished' % lookout.location)
@@ -154,6 +157,7 @@ class BackupJob:
         while (free := self._disk.shortage(RESUME)) is not None:
             if not expire_at:           # once: each new figure would be logged
                 self._channel.send(problem=PAUSED % size_text(free))
+                self._candidacy.unsaved.end()
             if time.monotonic() >= expire_at:
                 self._expire()
                 expire_at = time.monotonic() + CHORES

@@ -1,5 +1,4 @@
 """How the backup job becomes the writer: it looks, reports the verdict, and acts on it."""
-import threading
 import time
 from contextlib import suppress
 
@@ -8,12 +7,15 @@ from ...local.forked import Channel
 from ...protocol.packets import DescribeCluster
 from ...protocol.types import TurnRequest
 from ...runtime.ask import NoAnswer
-from ..own_cluster import POLL, OwnCluster, last_backed_up
+from ..own_cluster import OwnCluster
 from ..volume import Volume
 from .backup_place import FAILURES, BackupPlace
 from .lookout import Lookout
+from .old_backup_watch import OldBackupWatch
+from .old_backups import OldBackups
 from .right_to_write import (BEAT, Data, Decision, Facts, Record, Turn, Verdict, decide, is_own,
                              was_writer)
+from .unsaved import Unsaved
 from .writer import Superseded
 
 ASK_AGAIN = 3.0                 # seconds between two requests for another member's turn
@@ -30,13 +32,15 @@ class Candidacy:
     def __init__(self, site: BackupPlace, volume: Volume, cluster: OwnCluster,
                  channel: Channel) -> None:
         self.lookout = Lookout(site, volume, cluster)
+        self.unsaved = Unsaved(cluster, channel)
+        self._old_backups = OldBackupWatch(site.backups, OldBackups(volume.path, site.place))
         self._site = site
         self._writer = site.writer
         self._volume = volume
         self._cluster = cluster
         self._channel = channel
         self._was_emptied = False
-        self._reports_unsaved = self._is_writer = False
+        self._last_saved = 0            # when this job began, as far as it knows
 
     def become_writer(self) -> Record:
         """Wait until this member writes the backup, and return its first record."""
@@ -47,7 +51,6 @@ class Candidacy:
         while True:
             try:
                 if record := self._attempt():
-                    self._is_writer = True
                     return record
                 unanswered = 0
             except Superseded:          # the next look shows by whom
@@ -70,6 +73,7 @@ class Candidacy:
             if self._site.latest_cluster() is not None:
                 self._channel.send(verdict=Verdict.FOREIGN.name, problem='')
             elif record is None:
+                self.unsaved.begin(self._last_saved)
                 self._channel.send(verdict=Verdict.WAIT.name, is_free=True)
         elif claim and was_writer(claim) and claim.token and not is_own(claim, record):
             self._channel.send(is_suspect=True)
@@ -85,7 +89,7 @@ class Candidacy:
             return
         last_saved = None
         with suppress(*FAILURES):       # the look reports that
-            last_saved = self._site.backups.last_tid()
+            last_saved = self._last_saved = self._site.backups.last_tid()
         description = self._wait_for_cluster()
         has_reached_it = last_saved is not None and last_saved <= description.last_tid
         if last_saved is not None and not has_reached_it:
@@ -93,6 +97,7 @@ class Candidacy:
         # Asking the primary takes longer than reading the volume.
         is_known = record is not None and is_own(self._writer.claims.of(record.site), record)
         if has_reached_it and (is_known or self._writer.is_own(record)):
+            self.unsaved.begin(self._last_saved)
             self._channel.send(is_up_to_date=True)
 
     def _attempt(self) -> Record | None:
@@ -105,6 +110,10 @@ class Candidacy:
         if self._was_emptied and self.lookout.files != files_before and not is_standing_by:
             time.sleep(BEAT)            # the files are still arriving from the off-site copy
             return None
+        if decision.verdict in WITH_RIGHT and not is_standing_by:
+            self.unsaved.begin(self._last_saved)
+        elif decision.verdict is not Verdict.UNDECIDED:
+            self.unsaved.end()
         self._report(facts, decision.verdict)
         key = self._writer.key_of_turn(facts.record)
         if decision.claim is not None:
@@ -115,6 +124,7 @@ class Candidacy:
             raise self.lookout.error
         if decision.verdict in WITH_RIGHT:
             self._volume.end_unchecked()
+            self._old_backups.follow(self.lookout.location)
 
         if decision.verdict is Verdict.TAKE_OVER:
             return self._writer.beat(self._writer.take_over(facts.record, TurnRequest.ASK))
@@ -165,10 +175,6 @@ class Candidacy:
         if decision.verdict is Verdict.WAIT and facts.turn is Turn.OTHER and record:
             self._stand_by(facts, record, key)
         elif decision.wait:
-            if decision.verdict is Verdict.WAIT and not self._reports_unsaved:
-                self._reports_unsaved = True
-                threading.Thread(target=self._report_unsaved, args=[self._site.backups.last_tid()],
-                                 daemon=True).start()
             self._writer.stays(record, min(decision.wait, LONGEST_WATCH))
         elif decision.verdict is Verdict.UNDECIDED:
             time.sleep(ASK_AGAIN)
@@ -176,21 +182,6 @@ class Candidacy:
             # Another member may have the real place.
             self._writer.claims.ask(key, TurnRequest.RELEASE)
             self._wait_for_news(facts, decision.verdict, key)
-
-    def _report_unsaved(self, last_saved: int) -> None:
-        """After a crash, the site serves while this job watches the record.  A stop has to wait
-        until the first commits of that time are saved: then this job saves the others too."""
-        self._channel.send(saved_until=0.0)
-        while True:
-            asked = time.monotonic()
-            first = self._cluster.description().last_tid
-            if first > last_saved or self._is_writer:
-                break
-            self._channel.send(saved_until=asked)
-            time.sleep(POLL)
-        while max(last_saved, last_backed_up(self._cluster.description())) < first:
-            time.sleep(POLL)
-        self._channel.send(saved_until=None)
 
     def _wait_for_news(self, facts: Facts, verdict: Verdict, key: str) -> None:
         """Such a verdict can last for weeks, and each look costs a bucket ten listings."""

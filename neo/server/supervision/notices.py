@@ -78,6 +78,7 @@ def attach_to_admin(admin: Admin, loop: Loop, channel: Channel, cluster_id: byte
         server.state = _decoded(message['state'])
         server.cluster_id = server.state.cluster_id
         server.why_down = message['why_down']
+        server.old_backups = tuple(message['old_backups'])
     server = admin.server = OwnServer(lambda order: channel.send(order=order), cluster_id)
     _follow(admin, loop, channel, apply)
 

@@ -47,11 +47,11 @@ class Shutdown:
             self._signalled = time.monotonic()
         self.request(0)
 
-    def awaits_first_file(self) -> bool:
-        """Return whether the stop waits for a backup job that follows a crash.  Other members would
-        not wait, and warn instead."""
+    def awaits_first_file(self, is_writing: bool = False) -> bool:
+        """Return whether the stop waits for a backup job that cannot save yet.  Other members keep
+        the cluster running only for one that `is_writing`, and otherwise warn."""
         now = self._children.now
-        if self.has_begun or self._has_peers:
+        if self.has_begun or self._has_peers and not is_writing:
             return False
         if self.saved_until is None or self.saved_until > self._signalled:
             return False

@@ -20,6 +20,7 @@ from ...local.schedule import next_run
 from ...protocol.types import ServerOrder, ServerState
 from ...variables import value_of
 from ..backups.admission import ADMITTED, Admission, with_file
+from ..backups.old_backups import OldBackups
 from ..settings import Settings
 from ..volume import STATE, Volume
 from .children import BACKUP_STOP, Children, Mains
@@ -83,7 +84,7 @@ class Supervisor:
             self._reap()
             for caller, request in self._listener.requests():
                 self._handle(caller, request)
-            if self._shutdown.status is None or self._shutdown.awaits_first_file():
+            if self._shutdown.status is None or self._shutdown.awaits_first_file(self._is_writing):
                 self._keep_running()
             elif self._shutdown.has_left() and self._children.stop_in_order():
                 self._log(INFO, 'stopped')
@@ -329,6 +330,7 @@ class Supervisor:
             why_down = refusal
         short_list = with_file(group.short_list, self._neoctl)
         children.tell(children.admin, problems=problems, growth=group.growth,
+                      old_backups=self._old_backups(),
                    why_down=why_down or short_list, state=encoded(self._state()))
         lines = [*dict.fromkeys(filter(None, (*problems, group.growth, why_down)))]
         if refusal and refusal not in lines and not self._admission.is_undecided:
@@ -337,6 +339,13 @@ class Supervisor:
             if line not in self._logged:
                 self._log(WARNING, line)
         self._logged = lines
+
+    def _old_backups(self) -> list[str]:
+        backup = self._settings.backup
+        if backup is None or self._admission.needs_decision:
+            return []
+        options = self._neoctl.removeprefix('neoctl')
+        return OldBackups(self._volume.path, backup.place).lines(options)
 
     def _state(self) -> ServerState:
         outage = self._outage
@@ -447,8 +456,9 @@ class Supervisor:
         """A restore on any member repeats its order until the state shows it."""
         group = self._group
         if order == ServerOrder.SAVE:
-            # It saves the rest, and is started again.
-            self._children.backup.stop(self._now + SAVING)
+            # It saves the rest, and is started again.  A job that cannot save yet begins with that.
+            if self._shutdown.saved_until is None:
+                self._children.backup.stop(self._now + SAVING)
         elif order == ServerOrder.BEGIN:
             group.set_aside = ''
         elif order == ServerOrder.SET_ASIDE and not (self._setting_aside or group.set_aside):

@@ -1,5 +1,6 @@
 """A server whose bucket refuses it, or whose restore from a bucket is killed."""
 import os
+import re
 from collections.abc import Callable, Iterator
 from hashlib import sha256
 from pathlib import Path
@@ -127,3 +128,29 @@ def test_deploy_finds_no_trouble_on_three_servers(new_server: NewServer, variabl
         trio.wait_ready(site)
     for site in trio.servers:
         await_backup(str(site.directory), None)
+
+
+@pytest.mark.parametrize('members', [1, 3])
+def test_a_stop_right_after_the_first_start_saves_the_commits(
+        new_server: NewServer, store: FaultyStore, variables: dict[str, str], members: int) -> None:
+    store.inject(hold := Hold(), 'PUT', 'leases')       # the job has the right, but cannot save yet
+    site: Server | Trio
+    if members == 1:
+        site = new_server('volume', **variables)
+        servers = [site]
+    else:
+        site = Trio(new_server, **variables)
+        servers = site.servers
+    site.start().edit('page')
+    assert hold.arrived.acquire(timeout=100)
+    last, = re.findall(r'last_tid = (\S+)', servers[0].ctl('print', 'ids'))
+    for member in servers:
+        assert member.process is not None
+        member.process.terminate()
+    wait_for(lambda: any(re.search('neoserver INFO (waiting until|stopped)', member.log())
+                         for member in servers), 'the stop')
+    store.heal()
+    for member in servers:
+        member.stop()
+    written = Generations(located(variables['BACKUP']), server().endpoint).written
+    assert [found.last for found in written] == [int(last, 16)]

@@ -49,6 +49,14 @@ def test_it_waits_until_the_backup_has_the_commits_before_the_signal(children: C
     assert not shutdown.awaits_first_file()
 
 
+def test_of_several_members_only_the_writer_waits(children: Children) -> None:
+    shutdown, _ = shutdown_of(children, has_peers=True)
+    shutdown.saved_until = children.now
+    shutdown.take_signal()
+    assert shutdown.awaits_first_file(is_writing=True)
+    assert not shutdown.awaits_first_file(is_writing=False)
+
+
 def test_the_first_file_is_not_awaited_forever(children: Children) -> None:
     shutdown, logged = shutdown_of(children)
     shutdown.saved_until = children.now

@@ -1,0 +1,45 @@
+"""A site may serve before its backup job can save: after a crash, the job first watches the
+record, and after the first start it has no complete backup to add to.  A stop has to wait then."""
+import threading
+import time
+
+from ...local.forked import Channel
+from ..own_cluster import POLL, OwnCluster
+
+
+class Unsaved:
+    """Reports `saved_until` to the supervisor: see Shutdown."""
+
+    def __init__(self, cluster: OwnCluster, channel: Channel) -> None:
+        self._cluster = cluster
+        self._channel = channel
+        self._lock = threading.Lock()           # no report may follow that of the end
+        self._has_ended: threading.Event | None = None
+
+    def begin(self, last_saved: int) -> None:
+        """Call this before the report that admits applications."""
+        if self._has_ended is None:
+            self._has_ended = threading.Event()
+            self._channel.send(saved_until=0.0)
+            threading.Thread(target=self._watch, args=[last_saved, self._has_ended],
+                             daemon=True).start()
+
+    def end(self) -> None:
+        """From now on, the job saves the rest when it is stopped, or waiting would not help."""
+        with self._lock:
+            if self._has_ended is not None:
+                self._has_ended.set()
+                self._has_ended = None
+            self._channel.send(saved_until=None)
+
+    def _watch(self, last_saved: int, has_ended: threading.Event) -> None:
+        while True:
+            asked = time.monotonic()
+            # A cluster that is down takes no commits, and no wait would save any.
+            description = self._cluster.wait_running(0)
+            last_tid = description.last_tid if description else 0
+            with self._lock:
+                if has_ended.is_set() or last_tid > last_saved:
+                    return
+                self._channel.send(saved_until=asked)
+            time.sleep(POLL)
