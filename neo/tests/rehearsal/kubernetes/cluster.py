@@ -130,6 +130,10 @@ class Kubernetes:
         return Application(self.lab, launch,
                            lambda: self.run('kubectl delete pod application'), log)
 
+    def start_pod(self, name: str, image: str, command: list[str]) -> None:
+        """Run another program with the settings of the application."""
+        self.create(_application_pod(image, name, command))
+
     def try_application(self, image: str) -> str:
         """Start the application, and return its output once it has failed or has connected."""
         def read() -> str:
@@ -156,9 +160,10 @@ def _volume(node_name: str, path: str) -> object:
             'nodeAffinity': {'required': {'nodeSelectorTerms': [{'matchExpressions': [on_node]}]}}}}
 
 
-def _application_pod(image: str) -> object:
+def _application_pod(image: str, name: str = 'application',
+                     command: list[str] = application.COMMAND) -> object:
     container = {
-        'name': 'application', 'image': image, 'command': application.COMMAND,
+        'name': 'application', 'image': image, 'command': command,
         'envFrom': [{'configMapRef': {'name': 'neo'}}],
         'env': [{'name': 'AWS_EC2_METADATA_DISABLED', 'value': 'true'}],
         'volumeMounts': [{'name': 'neo', 'mountPath': '/run/secrets/neo'}],
@@ -167,7 +172,7 @@ def _application_pod(image: str) -> object:
                             'capabilities': {'drop': ['ALL']},
                             'seccompProfile': {'type': 'RuntimeDefault'}}}
     return {
-        'apiVersion': 'v1', 'kind': 'Pod', 'metadata': {'name': 'application'},
+        'apiVersion': 'v1', 'kind': 'Pod', 'metadata': {'name': name},
         'spec': {'nodeName': control_plane.NAME, 'restartPolicy': 'Never',
                  'terminationGracePeriodSeconds': 1, 'containers': [container],
                  'volumes': [{'name': 'neo', 'secret': {'secretName': 'neo-client'}}]}}

@@ -27,6 +27,7 @@ STEPS: dict[str, Callable[[Site], None]] = {
     'last-night': restores.last_night,
     'two-volumes': restores.lose_two_volumes,
     'everything': restores.lose_everything,
+    'namespace': restores.lose_the_namespace,
     'reinstall': changes.reinstall,
     'certificates': upkeep.use_certificates,
     'rename': renaming.rename,

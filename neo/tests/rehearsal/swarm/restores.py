@@ -43,7 +43,7 @@ def _lose(site: Site, *services: str) -> float:
 
 
 def _restore(site: Site, lost_at: float) -> None:
-    command, = site.lab.manual.block(PAGE, LOSS, 1)
+    command, = site.lab.manual.block(PAGE, LOSS, 2)
     _converse(site, command)
     site.application.start_after_restore(lost_at, may_lose=LAST_MINUTE)
     _resume(site, LOSS)
@@ -66,7 +66,8 @@ def lose_everything(site: Site) -> None:
     """Only the bucket, the registry and the operator's files are left."""
     lost_at = _lose(site, *MACHINES)
     site.form_swarm()
-    site.create_secrets()
+    site.type(*site.lab.manual.block('replace-relstorage', 'Prepare the server', 1))
+    site.follow(LOSS, 1)
     site.deploy()
     site.wait_for_log('neo.?', 'applications are refused.*')
     refusal = site.try_application()
