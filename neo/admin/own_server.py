@@ -22,6 +22,7 @@ class OwnServer:
     state: ServerState | None = None
     why_down: str = ''
     old_backups: tuple[str, ...] = ()           # lines for the status
+    why_not_ready: str = ''             # although its nodes may be up to date
 
     def is_stranger(self, cluster_id: bytes | None) -> bool:
         """The server's backup and its commands must not reach another cluster of the same name."""

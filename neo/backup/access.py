@@ -15,11 +15,12 @@ class Access(NamedTuple):
     """How to open the backups of one site."""
     key_file: str | None = None
     endpoint: str = ''          # of a bucket, unless the AWS configuration has it
+    is_read_only: bool = False  # a reader writes no lease, so files may vanish from a bucket
 
     @contextmanager
     def opened(self, location: Location) -> Iterator[Directory]:
         """Yield the backup in a directory or at a URL.  It is neither locked nor read yet."""
-        with closing(medium_at(location, self.endpoint)) as medium:
+        with closing(medium_at(location, self.endpoint, self.is_read_only)) as medium:
             yield self.directory_on(medium)
 
     def directory_on(self, medium: Medium) -> Directory:
@@ -28,7 +29,7 @@ class Access(NamedTuple):
         return Directory(medium, key_for(medium, self.key_file))
 
 
-def medium_at(location: Location, endpoint: str = '') -> Medium:
+def medium_at(location: Location, endpoint: str = '', is_read_only: bool = False) -> Medium:
     if isinstance(location, InBucket):
-        return BucketMedium(location.in_store(endpoint))
+        return BucketMedium(location.in_store(endpoint), is_read_only)
     return LocalMedium(location.path)

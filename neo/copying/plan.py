@@ -19,6 +19,7 @@ class Plan:
     hands_over: bool = False    # the site switches next, so nothing may still write to the source
     refresh: bool = False       # replace all data of a staging copy
     dry_run: bool = False       # of a refresh
+    verifies_first: bool = True         # a refresh reads its whole source before it erases
     standby: bool = False       # the copy must be exact, and will follow its source
     lost_blobs: bool = False    # do without what the source has lost
     future: bool = False        # accept ids that are far ahead

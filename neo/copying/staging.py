@@ -56,8 +56,9 @@ class Staging:
             console.notify('resuming the refresh of %s' % utc(found.staging.time))
             self._has_resumed = True
             return
-        with reading(source.name):
-            self._verify(source.for_verification())
+        if source.plan.verifies_first:
+            with reading(source.name):
+                self._verify(source.for_verification())
         _, size = target.client.retry(target.client.internals.measure)
         about = outline(parse_masters(target.masters), size, found.last_tid)
         console.confirm(target.cluster_name, '%s\n%s' % (_loss(found, question), about))

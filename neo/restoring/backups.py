@@ -1,6 +1,6 @@
 """The backups that a restore has opened.  Nothing expires in them until they are closed."""
 from collections.abc import Callable, Iterable
-from contextlib import ExitStack, closing
+from contextlib import ExitStack, closing, suppress
 
 from ..backup.access import Access
 from ..backup.location import Location
@@ -69,6 +69,15 @@ class Backups:
         """Notice the files that were added to this backup."""
         if location in self._opened:
             self._opened[location].refresh()
+
+    def have_lost_files(self) -> bool:
+        """Return whether files were removed since they were listed, as happens without a lease."""
+        with suppress(*UNREADABLE):
+            for directory in self._opened.values():
+                listed = {str(name) for name in (*directory.intact, *directory.damaged)}
+                if not listed.issubset(directory.medium.names()):
+                    return True
+        return False
 
     def catalog(self, location: Location, with_earlier: bool) -> Catalog:
         """Return this backup, after those of the site's earlier clusters if they are wanted."""

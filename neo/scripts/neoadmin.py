@@ -48,7 +48,8 @@ def listen(options, node, loop):
 
         def answer(path, query):
             if path == '/up-to-date' and node.server:
-                return Answer(*web.plain(why_not_up_to_date(node.latest(), node.address[0])))
+                why = why_not_up_to_date(node.latest(), node.address[0])
+                return Answer(*web.plain(why or node.server.why_not_ready or None))
             text, kind, status = web.answer(node.latest, node.activity, page, path, query)
             return Answer(text + metrics.metrics(node) if kind == web.METRICS else text, kind,
                           status)

@@ -32,7 +32,10 @@ class Restore(SetupCommand):
 
         It backs up once more, verifies the point in time and the disk space while the site runs,
         and then waits for the applications to stop. Without a terminal or `--wait`, it is refused
-        while they are connected. It is also refused on a standby."""
+        while they are connected. It is also refused on a standby.
+
+        On a server with `NEO_STAGING_FROM`, it replaces the staging copy from that backup instead.
+        That cannot be undone."""
     destroys = 'all commits after the restored point'
     dry_run_help = 'only list the backups, and show the plan'
 

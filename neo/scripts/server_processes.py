@@ -139,7 +139,8 @@ class Processes:
         self._volume = volume
 
     def mains(self) -> Mains:
-        jobs = (self._back_up, self._check, self._keep_history, self._accept, self._members,
+        backup = self._fill if self._settings.staging_from else self._back_up
+        jobs = (backup, self._check, self._keep_history, self._accept, self._members,
                 self._read_backup)
         return Mains(self._master, self._storage, self._admin,
                      *[partial(self._run_job, job) for job in jobs])
@@ -209,6 +210,12 @@ class Processes:
     def _back_up(self, channel: Channel, log: Log) -> int:
         from ..server.backups.backup_job import BackupJob
         return BackupJob(self._backup, self._volume, channel, log).run()
+
+    def _fill(self, channel: Channel, log: Log) -> int:
+        from ..server.staging.job import StagingJob
+        assert self._settings.staging_from is not None
+        log.name = 'staging'
+        return StagingJob(self._settings.staging_from, self._volume, channel, log).run()
 
     def _check(self, channel: Channel, log: Log) -> int:
         from ..history.errors import reason

@@ -84,6 +84,8 @@ OPTIONS = [
            ' backup', 'PLACE', default='%s in the image, if that is mounted' % CONTAINER_BACKUP),
     Option('keep', None, retention, 'retention period of the backup, in hours, days or weeks, such'
            ' as `26h`, `90d` or `8w`', 'TIME', default=KEEP),
+    Option('staging-from', None, backup_place, 'be a staging copy of this backup: fill an empty'
+           ' data directory from it, never write there, and make no backup', 'PLACE'),
     Option('encryption-key', None, path, 'key of the backup; a bucket needs one', 'FILE'),
     *_shared('ca', 'cert', 'key', 'secret-file', 'tls', 'insecure', 'log-format', 'verbose'),
     Option('http', None, address, 'address of the status page and the metrics', 'HOST[:PORT]',
@@ -95,6 +97,13 @@ KEYS = [option.key for option in OPTIONS]
 class Backup:
     place: Location             # a directory, or the URL above the generations
     keep: str
+    key_file: str | None
+
+
+@dataclass(frozen=True)
+class Origin:
+    """The backup of production, which a staging copy only reads."""
+    place: Location
     key_file: str | None
 
 
@@ -113,6 +122,7 @@ class Settings:
     logs_json: bool
     is_verbose: bool
     saved_masters: tuple[Address, ...] = ()     # the master gets these in place of `masters`
+    staging_from: Origin | None = None
 
     @property
     def is_alone(self) -> bool:
@@ -205,6 +215,9 @@ def read(given: Namespace) -> tuple[Settings, list[str]]:
     hints = found.hints + sources.misspelled({*KEYS, *daemons.KEYS}, ['ctl-file', 'container'])
     settings = _complete({option.key: found.value(option.key, option.convert)
                           for option in OPTIONS})
+    if settings.staging_from and not settings.is_alone:
+        raise UsageError('a staging copy has only one server: with NEO_STAGING_FROM, name no other'
+                         ' in NEO_MASTERS. In the chart, set `replicas: 1`')
     hints += _about_quotes(found, settings)
     hints += sources.without_ipv6(found)
     for key in set(KEYS) - {'dir'}:
@@ -258,7 +271,8 @@ def _complete(values: dict[str, Any]) -> Settings:
     return Settings(directory, values['cluster'] or USUAL_CLUSTER, bind, host,
                     _masters(values['masters'], (host, bind[1])), http, credentials,
                     bool(values['insecure']), _backup(values, directory), values['keep-history'],
-                    values['log-format'] == JSON, bool(values['verbose']))
+                    values['log-format'] == JSON, bool(values['verbose']),
+                    staging_from=_origin(values))
 
 
 def _addresses(bind: str | None, advertise: str | None, http: str | None) -> tuple[Address, str]:
@@ -305,7 +319,20 @@ def _masters(text: str | None, own: Address) -> tuple[Address, ...]:
     return tuple(masters)
 
 
+def _origin(values: dict[str, Any]) -> Origin | None:
+    if values['staging-from'] is None:
+        return None
+    if values['backup'] is not None:
+        raise UsageError('NEO_STAGING_FROM and NEO_BACKUP exclude each other, because a staging'
+                         ' copy writes no backup. For staging, remove NEO_BACKUP. For production,'
+                         ' remove NEO_STAGING_FROM')
+    key_file = values['encryption-key'] and os.path.abspath(values['encryption-key'])
+    return Origin(values['staging-from'], key_file)
+
+
 def _backup(values: dict[str, Any], directory: str) -> Backup | None:
+    if values['staging-from']:          # what is mounted at /backup may be production's
+        return None
     place = values['backup']
     if place is None and control.is_container() and volume.is_mounted(CONTAINER_BACKUP):
         place = InDirectory(CONTAINER_BACKUP)

@@ -211,7 +211,7 @@ def test_an_old_release_would_be_noticed(tmp_path):
 
 def test_the_parts_of_a_neoserver_are_layers():
     """Each imports only those before it, and the modules beside them, which come first."""
-    parts = ['members', 'backups', 'supervision', 'restores', 'scaling']
+    parts = ['members', 'backups', 'staging', 'supervision', 'restores', 'scaling']
 
     def layer(name):
         part = name.split('.')[2]

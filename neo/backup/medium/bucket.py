@@ -31,10 +31,10 @@ class Denied(PermissionError, BucketRefused):
 class BucketMedium(Medium):
     is_remote = True
 
-    def __init__(self, bucket: Bucket) -> None:
+    def __init__(self, bucket: Bucket, is_read_only: bool = False) -> None:
         self.client = BucketClient(bucket, TIMEOUT, profile=PROFILE)
         self.path = self.location = url_of(bucket)
-        self.coordination = Leases(self.client, self._begin_writing)
+        self.coordination = Leases(self.client, self._begin_writing, is_read_only)
         self.client.wait_for_outages(lambda: self.coordination.stop())
 
     def close(self) -> None:

@@ -79,8 +79,10 @@ class Leases(Coordination):
     """The leases of one process on the prefix of `client`, whose changes they fence: the medium
     has to use the same client.  The writer calls `identify`.  One thread calls the methods."""
 
-    def __init__(self, client: BucketClient, identify: Callable[[], Identity]) -> None:
+    def __init__(self, client: BucketClient, identify: Callable[[], Identity],
+                 is_read_only: bool = False) -> None:
         self._client, self._identify, self._term = client, identify, TERM
+        self._is_read_only = is_read_only
         self._url = client.url('').rstrip('/')
         self._held: dict[str, Lease] = {}       # by kind; replaced rather than changed
         self._lock = threading.RLock()          # against the thread that renews
@@ -99,6 +101,9 @@ class Leases(Coordination):
     @contextmanager
     def reading(self) -> Iterator[None]:
         """Keep files from being removed, if the credentials and the store let us say so."""
+        if self._is_read_only:
+            yield
+            return
         with ExitStack() as stack:
             stack.callback(self._release, READ)
             try:

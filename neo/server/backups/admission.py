@@ -39,9 +39,8 @@ SUPERSEDED = (REFUSED + 'another volume has continued the backup in %(place)s, s
               ' it as a copy, remove the backup from its settings')
 WATCHING = (REFUSED + 'this volume looks like an up-to-date snapshot. The site opens by itself once'
             ' the last writer of the backup in %(place)s has been silent for a minute')
-REFRESH = ('run `neobackup --restore --refresh` on the backup of production: see "Copy production'
-           ' to a laptop" in docs/staging.md')
-STAGING = 'start this server with an empty volume and without a backup, and ' + REFRESH
+STAGING = ('start this server on an empty volume, with NEO_STAGING_FROM in place of NEO_BACKUP: see'
+           ' docs/staging.md')
 NOT_OWN = ('this site is NOT backed up, because it is not the writer of the backup in %(place)s.'
            ' Choose another place. If this is the real site, stop any other server, and run `neoctl'
            ' resume --accept-data`. If the real site is the one in the backup, and is lost, bring'
@@ -86,6 +85,9 @@ class Admission:
         self._asks_until = self._asks_absent_until if self._has_peers else -inf
         if self._has_peers and not (volume.has_database and volume.cluster().id):
             volume.await_restore()      # even without a backup: another member may have one
+        elif settings.staging_from:
+            if not volume.has_database:
+                volume.await_restore()  # in case it is started with NEO_BACKUP next
         elif self._backup is None:
             if not (self._has_peers or volume.was_set_aside):   # or else an empty site would open
                 volume.end_wait()
@@ -228,6 +230,11 @@ class Admission:
     @property
     def _awaits_group(self) -> bool:
         return self._is_asking or self._is_contested or bool(self._objection)
+
+    @property
+    def why_exit(self) -> str:
+        """Why the server must not run on this volume with its settings, or ''."""
+        return ''
 
     @property
     def is_outdated(self) -> bool:

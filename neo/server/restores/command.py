@@ -12,13 +12,15 @@ from ...history.errors import MigrationError, reason
 from ...local import control
 from ...restoring.dialog import Confirm
 from ...restoring.request import RestoreRequest
-from ..backups.admission import REFRESH
+from ..backups.admission import STAGING
 from ..backups.backup_place import BackupPlace
 from ..memory import use_one_arena
+from ..settings import Origin
+from ..staging.refresh import refresh
 from .restore import ServerRestore
 
 NO_BACKUP = ('this server has no backup. To restore the site here, give it the place of the backup,'
-             ' and start it again. For a staging copy, ' + REFRESH)
+             ' and start it again. For a staging copy, ' + STAGING)
 # `docker exec` does not end a command whose terminal has closed.  The image has no `kill` program.
 ORPHAN = "If its terminal is gone, end it with `sh -c 'kill %d'`, and repeat this command"
 ELSEWHERE = ('this server has no backup. Run this command on the server that has it, or give all'
@@ -40,9 +42,13 @@ def run(request: RestoreRequest, directory: str, confirm: Confirm) -> None:
             if server.become_its_user():
                 _check_readable(request)
             facts = server.ask(control.DESCRIBE)
+            os.environ.update(facts['environment'])
+            if staging_from := facts.get('staging_from'):
+                origin = Origin(parse_location(staging_from['place']), staging_from['key_file'])
+                refresh(request, origin, conf, confirm, facts['neoctl'])
+                return
             if facts['place'] is None:
                 raise UsageError(ELSEWHERE if facts.get('peers') else NO_BACKUP)
-            os.environ.update(facts['environment'])
             place = parse_location(facts['place'])
             with (closing(BackupPlace(place, facts['key_file'], directory)) as backup,
                   closing(ServerRestore(request, directory, server, backup, confirm)) as restore):

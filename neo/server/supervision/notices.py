@@ -79,6 +79,7 @@ def attach_to_admin(admin: Admin, loop: Loop, channel: Channel, cluster_id: byte
         server.cluster_id = server.state.cluster_id
         server.why_down = message['why_down']
         server.old_backups = tuple(message['old_backups'])
+        server.why_not_ready = message['why_not_ready']
     server = admin.server = OwnServer(lambda order: channel.send(order=order), cluster_id)
     _follow(admin, loop, channel, apply)
 

@@ -22,6 +22,7 @@ from ...variables import value_of
 from ..backups.admission import ADMITTED, Admission, with_file
 from ..backups.old_backups import OldBackups
 from ..settings import Settings
+from ..staging.admission import StagingAdmission
 from ..volume import STATE, Volume
 from .children import BACKUP_STOP, Children, Mains
 from .group import Group
@@ -61,7 +62,8 @@ class Supervisor:
         if found != os.path.realpath(settings.directory):
             self._neoctl += ' -f ' + shlex.quote(str(volume.path / control.CONF))
         self._listener = Listener(settings.directory)
-        self._admission = Admission(settings, volume, self._now)
+        admission = StagingAdmission if settings.staging_from else Admission
+        self._admission = admission(settings, volume, self._now)
         self._group = Group(settings, volume, self._admission)
         self._outage = Outage(self._children.read_backup, self._neoctl)
         self._check_at = next_run(volume.last_check(), CHECK_AT)
@@ -268,6 +270,11 @@ class Supervisor:
             children.start_if_due(children.keep_history)
         if self._settings.backup:
             self._keep_backing_up()
+        elif why := self._admission.why_exit:
+            self._log(ERROR, why)
+            self._shutdown.request(USAGE_STATUS)
+        elif self._settings.staging_from:
+            children.start_if_due(children.backup)
 
     def _follow_pause(self) -> None:
         children = self._children
@@ -329,9 +336,13 @@ class Supervisor:
         if group.set_aside:
             why_down = refusal
         short_list = with_file(group.short_list, self._neoctl)
+        why_not_ready = ''
+        if self._settings.staging_from:         # a deployment waits until the copy is complete
+            why_not_ready = refusal
         children.tell(children.admin, problems=problems, growth=group.growth,
                       old_backups=self._old_backups(),
-                   why_down=why_down or short_list, state=encoded(self._state()))
+                      why_down=why_down or short_list, why_not_ready=why_not_ready,
+                      state=encoded(self._state()))
         lines = [*dict.fromkeys(filter(None, (*problems, group.growth, why_down)))]
         if refusal and refusal not in lines and not self._admission.is_undecided:
             lines.append(refusal)
@@ -394,8 +405,11 @@ class Supervisor:
 
     def _description(self) -> control.Message:
         backup = self._settings.backup
+        origin = self._settings.staging_from
         return {'place': backup and str(backup.place), 'key_file': backup and backup.key_file,
                 'keep': backup and backup.keep,
+                'staging_from': origin and {'place': str(origin.place),
+                                            'key_file': origin.key_file},
                 'environment': {name: value for name, value in os.environ.items()
                                 if name.startswith('AWS_')},
                 'keep_history': self._settings.keep_history, 'neoctl': self._neoctl,

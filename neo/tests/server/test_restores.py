@@ -108,10 +108,9 @@ def test_copies_of_production_leave_its_backup_alone(new_server, backup, tmp_pat
     assert staging.refuses_applications() and clone.refuses_applications()
 
     staging.stop()
-    staging.variables['BACKUP'] = None
-    staging.start().wait_status('this site is not backed up')
-    staging.run('neobackup', *advised(refusal, 'run `neobackup --restore --refresh`'), backup,
-                '-c', 'main', '-y')
+    assert 'NEO_STAGING_FROM in place of NEO_BACKUP' in refusal
+    staging.variables |= {'BACKUP': None, 'STAGING_FROM': backup}
+    staging.start()
     assert staging.names() == 'page'
 
     # Not even while production is stopped.
@@ -126,7 +125,7 @@ def test_copies_of_production_leave_its_backup_alone(new_server, backup, tmp_pat
     for arguments in [], ['--expire', '--keep', '1h', '-y']:
         assert 'another volume' in clone.run('neobackup', backup, *arguments, status=1)
     staging.stop()
-    staging.variables['BACKUP'] = backup
+    staging.variables |= {'BACKUP': backup, 'STAGING_FROM': None}
     status = staging.start().wait_status('is NOT backed up')
     staging.edit('test')
     assert files_of(backup) == before

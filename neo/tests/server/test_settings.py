@@ -43,6 +43,9 @@ def test_it_listens_beyond_loopback_only_with_a_name_and_protection(read):
     ({'KEEP_HISTORY': '6m'}, 'minutes or months'),
     ({'KEEP': '5'}, 'NEO_KEEP'),
     ({'BACKUP': 's3://backups/site'}, 'set NEO_ENCRYPTION_KEY'),
+    ({'STAGING_FROM': 'TMP/backup', 'BACKUP': 'TMP/backup'}, 'exclude each other'),
+    ({'STAGING_FROM': 'TMP/backup', 'MASTERS': '127.0.0.1 127.0.0.2 127.0.0.3'}, 'only one server'),
+    ({'STAGING_FROM': 'https://s3.example.com/backups'}, 'NEO_STAGING_FROM.*AWS_ENDPOINT_URL'),
     ({'BACKUP': 'TMP/volume/backup'}, 'lost together'),
     ({'BACKUP': 'TMP/backup', 'ENCRYPTION_KEY': 'TMP/volume/key'}, 'not the key'),
     ({'DIR': 'TMP', 'BACKUP': '/srv', 'ENCRYPTION_KEY': 'TMP/secret'}, 'would be lost with it')])

@@ -5,7 +5,7 @@ from collections.abc import Callable
 
 from ..lab import Lab
 from ..mishaps import expect
-from . import accidents, changes, renaming, restores, shrinking, tenant, upkeep
+from . import accidents, changes, copies, renaming, restores, shrinking, tenant, upkeep
 from .cluster import open_kubernetes
 from .site import Site
 
@@ -15,6 +15,8 @@ STEPS: dict[str, Callable[[Site], None]] = {
     'bucket-key': upkeep.rotate_bucket_key,
     'tenant': tenant.install,
     'grow': changes.grow,
+    'staging': copies.staging,
+    'laptop': copies.laptop,
     'shrink': shrinking.shrink_and_grow,
     'update': changes.update,
     'enlarge': upkeep.enlarge,

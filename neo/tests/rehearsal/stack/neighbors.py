@@ -15,6 +15,7 @@ from .site import BACKUP, Site
 PAGE = 'staging'
 LAPTOP = 'Copy production to a laptop'
 STAGING = 'Copy production to staging'
+REFRESH = 'Get newer or earlier data'
 PORT = 8081
 GROUP = 2000        # of a copy, so that any file that it creates can be told apart
 
@@ -35,6 +36,9 @@ def laptop(site: Site, traffic: Traffic) -> None:
         # A file may vanish while the backup runs.
         wait_until(lambda: site.type('rm -rf production; cp -a %s production' % BACKUP))
     site.run(PAGE, LAPTOP)
+    site.run(PAGE, LAPTOP, 1)
+    complete = site.lab.manual.quoted(PAGE, LAPTOP, 'this staging copy')
+    wait_until(lambda: site.ask('docker logs neo | grep "%s"' % complete))
     found, = re.findall(r'last_tid = (\S+)', site.type('docker exec neo neoctl print ids'))
     # A visitor's first view of a scale is a commit too.
     expect(found >= expected, 'the copy ends at %s, before %s' % (found, expected))
@@ -48,17 +52,20 @@ def staging(site: Site, traffic: Traffic) -> None:
     other.backend['environment'].pop('RELSTORAGE_READ_ONLY')
     for name in before['services']['neo']['environment']:
         del other.neo['environment'][name]
+    for name, value in after['services']['neo']['environment'].items():
+        other.neo['environment'][name] = value.replace('PRODUCTION', site.name)
     other.neo['volumes'] = after['services']['neo']['volumes']
     # The page advises against this.  It must not lead production's backends astray all the same.
     if 'networks' in other.neo:
         other.neo['networks'].append('nw-public')
     other.deploy()
+    other.wait_for_log('neo', 'this staging copy is complete')
     ledger = Ledger(site.lab.address(site.machine.name), PORT)
     for edit in list(traffic.ledger.edits):
         ledger.record(edit)
     site.wait_for_backup(site.last_tid())
-    refresh, = site.lab.manual.block(PAGE, STAGING)
-    other.type(refresh.replace('PRODUCTION', site.name))
+    refresh, = site.lab.manual.block(PAGE, REFRESH)
+    other.converse(refresh)
 
     other.backend['deploy']['replicas'] = 1
     other.deploy(wait=False)
@@ -73,7 +80,7 @@ def staging(site: Site, traffic: Traffic) -> None:
     with site.replacing_backends(traffic):
         site.deploy()
     traffic.call(ledger.verify)
-    expect('not backed up' in other.status()['why'], 'the status does not miss the backup')
+    other.expect_ok()
 
     traffic.call(lambda: ledger.request('POST', '', {'@type': 'Document', 'title': 'Trial'}))
     traffic.check()
@@ -94,7 +101,7 @@ def copied_file(site: Site, traffic: Traffic) -> None:
     other.deploy()
     other.wait_for_log('neo', 'applications are refused, because this volume is new.*')
     refusal = other.refused('docker exec NEO neoctl restore --in-place -y')
-    expect('still writing' in refusal and LAPTOP in refusal, refusal)
+    expect('still writing' in refusal and 'NEO_STAGING_FROM' in refusal, refusal)
 
     other.scale('neo', 0)
     site.scale('neo', 0)
