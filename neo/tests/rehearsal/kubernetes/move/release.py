@@ -34,6 +34,7 @@ VALUES = {
     'site': {'profiles': 'plone.restapi:default', 'admin': {'existingSecret': 'admin'}},
     'backend': {
         'image': {'repository': IMAGE, 'tag': TAG},
+        'env': [{'name': 'SETUP_CONTENT', 'value': 'false'}],       # no folder `news`
         # On a busy computer, a backend's first pages take longer than the defaults allow.
         'readinessProbe': {'timeoutSeconds': 120},
         'preStopSleepSeconds': 20,
