@@ -40,6 +40,8 @@ class OldBackupRemoval:
         self._successor()
         with self._medium() as medium:
             removal.check_no_links(medium)
+            if not any(medium.files(recursive=True)):   # some stores keep listing an empty prefix
+                raise BackupError(NOT_OLD % self.location)
             size = sum(file.size for file in removal.files_of(medium))
             last = max([name.last for name in removal.transaction_files(medium)], default=0)
         text = LOSS % (self.location, size_text(size))

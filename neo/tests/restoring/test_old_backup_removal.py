@@ -96,9 +96,11 @@ def test_a_declined_question_changes_nothing(place: Path) -> None:
     assert files_of(place) == before
 
 
-@pytest.mark.parametrize('name', ['', 'blobs', 'writer', 'moving-00000000', 'earlier-00000000'])
+@pytest.mark.parametrize('name', ['', 'blobs', 'writer', 'moving-00000000', 'earlier-00000000',
+                                  'earlier-11111111'])
 def test_nothing_else_counts_as_an_old_backup(place: Path, name: str) -> None:
     back_up(place / 'moving-00000000', LOST, 1)
+    (place / 'earlier-11111111').mkdir()
     with pytest.raises(BackupError, match='is not an old backup'):
         removal_of(place, name).loss()
 

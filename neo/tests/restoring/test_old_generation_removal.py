@@ -48,4 +48,5 @@ def test_in_a_bucket_only_earlier_generations_go() -> None:
     replaced = place.child('replaced-' + LATER[:4].hex())
     for other in replaced, place.child('dumps'):
         back_up(other, LATER, 1, access=access)
-    assert place_at(place, access).left_behind(place.child(later)) == [place.child(own), replaced]
+    found = place_at(place, access).left_behind(place.child(later))
+    assert list(filter(keys, found)) == [place.child(own), replaced]
