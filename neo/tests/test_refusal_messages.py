@@ -31,6 +31,7 @@ REFUSING = {
     'runtime/security/tls.py': 'open',
     'server/backups/admission.py': 'refusal',
     'server/members/membership.py': '_refusal _why_contested _as_member',
+    'server/staging/admission.py': 'refusal',
     'server/supervision/notices.py': 'attach_to_master',
     'server/volume.py': 'why_emptied',
     'setup/instance.py': '__init__',
@@ -59,7 +60,8 @@ OTHER_ADVICE = re.compile('has to be restarted|opens by itself|says what to do|i
 PREFIX = 'applications are refused, because '
 # What a module contains if it refuses applications.
 SIGNS = re.compile(r'applications are refused, because|the application cannot start|def identify\('
-                   r'|(?<!class )ClusterRefused\(|Refusal\(RefusalCause|master\.refusal = ')
+                   r'|(?<!class )ClusterRefused\(|Refusal\(RefusalCause|master\.refusal = '
+                   r'|= REFUSED \+')
 # These admit only masters or storages.
 NOT_REFUSING = 'master/leading/links.py', 'storage/replication/peers/links.py'
 
