@@ -20,7 +20,7 @@ class ScaleDown(ClusterCommand):
         volumes. Then deploy this server alone. After an interruption, repeat the command.
 
         Refused while this server is catching up, has a damaged copy, or cannot continue the
-        backup. A server that is down is dropped too, and empties its volume when it returns."""
+        backup. A server that is down is dropped too, and sets its files aside when it returns."""
     destroys = 'the copies on all other servers'
     dry_run_help = 'only check this server, and show what would be given up'
 

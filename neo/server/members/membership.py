@@ -108,7 +108,7 @@ class View:
     @property
     def retired(self) -> list[Member]:
         """The peers that a scale-down has dropped, and that still have their files."""
-        return [peer for peer in self.peers if peer.state.identity in self.own.state.retired]
+        return [peer for peer in self.peers if _has_retired(self.own.state, peer.state)]
 
     @property
     def of_same_cluster(self) -> list[Member]:
@@ -151,7 +151,7 @@ class Standing(NamedTuple):
     is_joining: bool = False            # a member that answers can look only once it has joined
     lacks_answer: bool = False          # a server that may have one is silent, or has not joined
     predecessors: tuple[str, ...] = ()  # of its cluster, as the others know them; in hexadecimal
-    is_retired: bool = False            # by a scale-down: the files of its nodes are to be deleted
+    is_retired: bool = False            # by a scale-down: the volume is to be emptied
 
 
 def standing(view: View, set_aside_command: str) -> Standing:
@@ -314,7 +314,13 @@ def _is_retired(view: View) -> bool:
     own = view.own.state
     if own.retired or view.cluster and view.own.host in view.cluster.hosts:
         return False
-    return bool(_those(view.of_same_cluster, lambda state: own.identity in state.retired))
+    return bool(_those(view.of_same_cluster, lambda state: _has_retired(state, own)))
+
+
+def _has_retired(stayed: ServerState, other: ServerState) -> bool:
+    """A volume that was started by force since may have commits that no other one has."""
+    was_forced = not set(other.left_timelines).issubset(stayed.left_timelines)
+    return other.identity in stayed.retired and not was_forced
 
 
 # -- two clusters ---------------------------------------------------------------------------------
@@ -358,7 +364,7 @@ def _is_from_before_forced_start(view: View) -> bool:
     """Masters that have the same list settle this by themselves: the old ones follow."""
     own = view.own.state
     later = _those(view.of_same_cluster, lambda state: own.timeline in state.left_timelines)
-    if own.is_growing:
+    if own.is_growing or own.retired:   # its master lists no other
         return bool(later)
     return bool(_those(later, lambda state: state.is_sole and _runs_alone(state)))
 

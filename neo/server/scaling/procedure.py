@@ -33,8 +33,8 @@ HANDOVER = 180.0                # … in which the backup moves, even if its wri
 RETIRING = 150.0                # … in which a server stops its nodes, or kills them
 UNFINISHED = '%s. The site is not scaled down yet: keep all servers, and repeat this command'
 DONE = 'the site now runs on %s alone. Next, ' + DEPLOY_ALONE
-ABSENT = ('%s did not answer. Its volume has no vote any more, and is emptied when it next starts'
-          ' beside this server')
+ABSENT = ('%s did not answer. Its volume has no vote any more. Delete that volume, or its files are'
+          ' set aside there when it next starts beside this server')
 
 Step = Callable[[Site], str]    # it returns what it is waiting for, or '' once it is done
 

@@ -155,6 +155,7 @@ def test_a_server_that_was_down_neither_serves_nor_delays_the_growth(new_server:
     first.start()
     assert_three_copies(trio, 'alone early page')
     assert 'from the past' not in first.log()
+    assert [*third.directory.glob('set-aside-*/storage.sqlite')], 'it might have been a snapshot'
 
 
 def test_volumes_that_have_not_heard_of_their_retirement_form_no_cluster(new_server: NewServer

@@ -139,6 +139,18 @@ def test_a_volume_in_use_is_never_emptied() -> None:
     assert not stands(server('b', retired=(C,)), snapshot).is_retired
 
 
+def test_a_volume_that_was_started_by_force_since_is_the_site() -> None:
+    stayed = server('a', is_sole=True, retired=(B,), timeline=A)
+    forced = server('b', is_sole=True, timeline=B, left_timelines=(A,))
+    assert not stands(forced, stayed).is_retired
+    assert stands(stayed, forced, cluster=Running(SITE, is_sole=True)).is_left_over
+
+
+def test_a_forced_start_from_before_the_scale_down_keeps_no_volume() -> None:
+    stayed = server('a', retired=(B,), timeline=C, left_timelines=(A, B))
+    assert stands(server('b', timeline=B, left_timelines=(A,)), stayed).is_retired
+
+
 def test_a_retired_volume_delays_the_growth_and_does_not_stop_the_site() -> None:
     stayed = server('a', is_sole=True, retired=(B,))
     facts: dict[str, Any] = {'is_growing': True, 'cluster': Running(SITE, is_sole=True)}
