@@ -171,7 +171,7 @@ class Supervisor:
         if self._group.standing.is_retired and self._group.check_movable():
             self._log(WARNING, 'the site was scaled down, and no longer needs this volume')
             # A volume that has missed the scale-down may be a snapshot, which has served since.
-            has_missed_it = self._volume.cluster().copies > 1
+            has_missed_it = self._volume.cluster().copies != 1
             self._begin_setting_aside(self._join_site, keeps_files=has_missed_it)
         elif self._admission.awaits_restore:
             if self._group.standing.has_site:
