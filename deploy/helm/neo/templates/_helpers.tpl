@@ -119,7 +119,7 @@ Kubernetes refuses a change of the claims' template, and does not say which valu
 {{- /* Kubernetes stores 1024Gi as 1Ti, and 1.5Gi as 1536Mi, so only equal units can be compared. */ -}}
 {{- $hasSameUnit := eq (regexFind "[A-Za-z]*$" $size) (regexFind "[A-Za-z]*$" $wanted) -}}
 {{- if or (and $hasSameUnit (ne $size $wanted)) (ne $class ($.Values.volume.storageClass | default "")) -}}
-{{- fail (printf "Kubernetes cannot change `volume` in a StatefulSet, and nothing was changed. Run `kubectl --namespace %s delete statefulset %s --cascade=orphan`, which leaves the pods running, and upgrade again. See docs/kubernetes.md#enlarge-the-volumes" $.Release.Namespace $name) -}}
+{{- fail "Kubernetes cannot change `volume` in a StatefulSet, and nothing was changed. Follow docs/kubernetes.md#enlarge-the-volumes, which enlarges the claims, and then replaces the StatefulSet with `--cascade=orphan`" -}}
 {{- end -}}
 {{- end -}}
 {{- end -}}
