@@ -151,6 +151,16 @@ def test_it_can_take_over_the_pods_of_the_previous_release(tmp_path: Path) -> No
         assert new[key] == old[key]
 
 
+def test_an_upgrade_that_reuses_the_previous_defaults_is_told_what_to_do(tmp_path: Path) -> None:
+    """`--reuse-values` puts the defaults of the installed chart in place of the new ones."""
+    former.unpack(tmp_path, 'deploy/helm/neo/values.yaml')
+    chart = shutil.copytree(CHART, tmp_path / 'chart')
+    shutil.copy(tmp_path / 'deploy/helm/neo/values.yaml', chart)
+    done = template(REQUIRED, chart=chart)
+    assert done.returncode == 1
+    assert '--reset-then-reuse-values' in done.stderr
+
+
 def test_two_releases_share_no_name() -> None:
     first, second = render(), render('staging')
     assert first.keys().isdisjoint(second)

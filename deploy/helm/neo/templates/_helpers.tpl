@@ -1,5 +1,9 @@
 {{/* The name of all objects. */}}
 {{- define "neo.name" -}}
+{{- /* That option drops this chart's defaults, so the pods would lose their security contexts. */ -}}
+{{- if not .Values.monitoring -}}
+{{- fail "the values lack the defaults of this chart. In place of `--reuse-values`, use `--reset-then-reuse-values`, or `-f` with your own values" -}}
+{{- end -}}
 {{- $name := .Release.Name -}}
 {{- if .Values.fullnameOverride -}}
 {{- $name = .Values.fullnameOverride -}}
