@@ -26,6 +26,7 @@ services:
       NEO_HTTP: 0.0.0.0
     secrets: [neo]
     volumes: ["neo:/var/lib/neo", "/srv/backup:/srv/backup"]
+    stop_grace_period: 60s
     restart: always
 secrets:
   neo: {file: "/etc/neo-secrets/${COMPOSE_PROJECT_NAME}"}

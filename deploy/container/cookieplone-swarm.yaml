@@ -31,6 +31,7 @@ services:
       NEO_HTTP: 0.0.0.0
     secrets: [neo]
     volumes: ["neo:/var/lib/neo", "/srv/backup:/srv/backup"]
+    stop_grace_period: 60s
     networks: [nw-internal, nw-outbound]
     deploy: {endpoint_mode: dnsrr, placement: {constraints: [node.hostname == NODE]}}
 secrets:

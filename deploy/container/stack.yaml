@@ -16,6 +16,8 @@ services:
       - neo:/var/lib/neo
       # Each stack needs a directory of its own, on another disk.
       - /srv/backup/neo:/backup
+    # A stop may wait for the backup, and Docker would kill the server after 10 s.
+    stop_grace_period: 60s
     # For Compose.  Swarm always restarts a task.
     restart: always
     deploy:

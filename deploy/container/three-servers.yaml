@@ -18,6 +18,7 @@ services:
     environment: {<<: *settings, NEO_ADVERTISE: "${STACK_NAME}_neo"}
     secrets: [neo, backup-key, backup-aws]
     volumes: ["neo:/var/lib/neo"]
+    stop_grace_period: 60s
     networks: [nw-internal, nw-outbound]
     # A volume is local to its machine, so the task must not move.  With `dnsrr`, the service's name
     # leads straight to its task, without Swarm's load balancer.
@@ -27,6 +28,7 @@ services:
     environment: {<<: *settings, NEO_ADVERTISE: "${STACK_NAME}_neo2"}
     secrets: [neo, backup-key, backup-aws]
     volumes: ["neo2:/var/lib/neo"]
+    stop_grace_period: 60s
     networks: [nw-internal, nw-outbound]
     deploy: {endpoint_mode: dnsrr, placement: {constraints: [node.hostname == NODE2]}}
   neo3:
@@ -34,6 +36,7 @@ services:
     environment: {<<: *settings, NEO_ADVERTISE: "${STACK_NAME}_neo3"}
     secrets: [neo, backup-key, backup-aws]
     volumes: ["neo3:/var/lib/neo"]
+    stop_grace_period: 60s
     networks: [nw-internal, nw-outbound]
     deploy: {endpoint_mode: dnsrr, placement: {constraints: [node.hostname == NODE3]}}
 

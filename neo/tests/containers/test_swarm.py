@@ -7,6 +7,7 @@ from typing import Any
 import pytest
 
 from ...runtime.security import secret
+from ...server.supervision.shutdown import LEAVING
 from ..forkserver import ROOT
 from ..rehearsal.manual import Manual, sides
 
@@ -38,6 +39,14 @@ def test_the_page_shows_the_complete_example(heading: str, name: str) -> None:
     _, shown = sides(MANUAL.listing('replace-relstorage', heading, 'diff'))
     text = (ROOT / ('deploy/container/cookieplone-%s.yaml' % name)).read_text()
     assert shown == re.sub(r'(?m)^#.*\n', '', text)
+
+
+def test_docker_does_not_kill_a_server_that_waits_for_its_backup() -> None:
+    servers = [service for path in (ROOT / 'deploy/container').glob('*.yaml')
+               for name, service in load(path.read_text())['services'].items()
+               if name.startswith('neo')]
+    periods = {server.get('stop_grace_period', '10s') for server in servers}
+    assert min(int(period.removesuffix('s')) for period in periods) >= 2 * LEAVING
 
 
 @pytest.mark.parametrize('page, heading, number', [
