@@ -248,7 +248,8 @@ def _check_unquoted(setting: Setting) -> None:
         raise UsageError('%s: %s' % (setting.source, error)) from None
 
 
-def misspelled(keys: Collection[str], anywhere: Collection[str]) -> list[str]:
+def misspelled(keys: Collection[str], anywhere: Collection[str],
+               is_server: bool = False) -> list[str]:
     """Return hints about variables that have no effect, but seem to be meant for these keys."""
     hints = []
     known = {*keys, *anywhere, 'hostname', 'alert', 'allow-staging'}
@@ -257,8 +258,10 @@ def misspelled(keys: Collection[str], anywhere: Collection[str]) -> list[str]:
         if not name.upper().startswith('NEO_') or not text or INJECTED.search(name) or (
                 key in known and name == variable(key)):
             continue
-        if key in COMMAND_LINE_ONLY:
+        if key in COMMAND_LINE_ONLY and is_server:
             hints.append('%s is ignored: NEO has no such variable' % name)
+        elif key in COMMAND_LINE_ONLY:
+            hints.append('%s is ignored: --%s works only on the command line' % (name, key))
         close = [MEANT[key]] if key in MEANT else get_close_matches(key, known, 1, .8)
         hints += ['%s is ignored: did you mean %s?' % (name, variable(meant))
                   for meant in close if meant in keys or meant == 'hostname']

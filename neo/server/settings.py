@@ -212,7 +212,8 @@ def read(given: Namespace) -> tuple[Settings, list[str]]:
     for setting in sources.environment(OF_ONE_NODE, host.text).values():
         raise UsageError('%s is a setting of a single daemon: remove it, or run the daemons'
                          ' separately' % setting.source)
-    hints = found.hints + sources.misspelled({*KEYS, *daemons.KEYS}, ['ctl-file', 'container'])
+    hints = found.hints + sources.misspelled({*KEYS, *daemons.KEYS}, ['ctl-file', 'container'],
+                                             is_server=True)
     settings = _complete({option.key: found.value(option.key, option.convert)
                           for option in OPTIONS})
     if settings.staging_from and not settings.is_alone:
@@ -220,7 +221,7 @@ def read(given: Namespace) -> tuple[Settings, list[str]]:
                          ' in NEO_MASTERS. In the chart, set `replicas: 1`')
     hints += _about_quotes(found, settings)
     hints += sources.without_ipv6(found)
-    for key in set(KEYS) - {'dir'}:
+    for key in {*KEYS, *sources.COMMAND_LINE_ONLY} - {'dir'}:
         os.environ.pop(sources.variable(key), None)
     for daemon in MASTER, STORAGE, ADMIN:
         options = daemons.read(daemon, '', settings.arguments(daemon))

@@ -8,7 +8,7 @@ from ...cluster.nodes.master_list import addresses_in, words
 from ...cluster.nodes.node import Peer
 from ...protocol.types import NO_LIST, Address, Listed, MasterList, Problem, TableKey
 
-ALL_CHANGED = ' (if all addresses have changed, see "Change node addresses" in docs/operations.md)'
+ALL_CHANGED = ' (if all addresses have changed: --reset-masters)'
 
 
 class PeerMaster:
@@ -43,6 +43,8 @@ class PeerMaster:
 class PeerMasters:
     """The masters in the `agreed` list or, if that is empty or this master `resets` it, those at
     the configured `addresses`.  This master, at `own`, waits to be added unless it is listed."""
+
+    is_in_server = False        # each listed master is part of a neoserver
 
     def __init__(self, own: tuple[str, int], addresses: Any, agreed: MasterList = NO_LIST,
                  resets: bool = False) -> None:
@@ -81,7 +83,7 @@ class PeerMasters:
             return ''
         return 'this master %s, and waits for `neoctl add master %s`%s' % (
             what, readable(self.own),
-            ALL_CHANGED * bool(self.stored))
+            ALL_CHANGED if self.stored and not self.is_in_server else '')
 
     def why_not_lead(self, table: Any) -> str:
         """Return why this master must not write the table that follows this newest one, or ''.  A

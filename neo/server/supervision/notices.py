@@ -42,6 +42,7 @@ def attach_to_master(master: Master, loop: Loop, channel: Channel) -> None:
             master.membership.be_sole()
     master.refusal = STARTING
     master.adds_copies = True
+    master.fellows.is_in_server = True
     _follow(master, loop, channel, apply)
 
 
@@ -51,6 +52,7 @@ def attach_to_storage(storage: Storage, loop: Loop, channel: Channel) -> None:
     def apply(message: Message) -> None:
         if message['is_down']:
             channel.send(last_commit=_last_commit(storage), is_behind=bool(storage.cells.complete))
+    storage.filling.is_in_server = True
     _follow(storage, loop, channel, apply)
 
 

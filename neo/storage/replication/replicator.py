@@ -41,9 +41,15 @@ FILL, SOURCES, PACKING = 'fill', 'fill sources', 'fill packing'     # timers
 QUIET_PAGES, QUIET_WORST = 8 * limits.MiB, 128 * limits.MiB
 SMALL_PAGE = 64 * 1024          # bytes
 WAIT = 0.5                      # seconds until a source is looked for again
+# What to do about a damaged database.
+RESET = ('If this persists, run `neoctl drop %s`, remove its database (`neostorage --reset` with'
+         ' its usual options), start it, and run `neoctl add all`')
+REPLACE = 'If this persists, follow docs/operations.md#replace-a-servers-database'
 
 
 class Filling:
+
+    is_in_server = False        # a neoserver has no `--reset`
 
     def __init__(self, node: StorageBase, transactions: Transactions, damage: Damage,
                  conditions: Conditions, cells: Cells, origins: Origins, tombstones: Tombstones,
@@ -298,10 +304,8 @@ class Filling:
             return
         except BrokenData as error:
             self._conditions.broken(error)      # perhaps that was the disk, for a moment
-            self._wait(node, 'its database is damaged, so replication has stalled. If this'
-                       ' persists, run `neoctl drop %s`, start it with an empty database, and run'
-                       ' `neoctl add all`. For a neoserver, follow'
-                       ' docs/operations.md#replace-a-servers-database instead' % node.id)
+            advice = REPLACE if self.is_in_server else RESET % node.id
+            self._wait(node, 'its database is damaged, so replication has stalled. ' + advice)
             return
         self._commit(node, size)
         self._written_at = node.now

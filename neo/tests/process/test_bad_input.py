@@ -218,11 +218,12 @@ def test_a_damaged_database_takes_no_copies():
         no_room = follow(advised(summary, 'persists, run `neoctl drop %s`'), status=1)
         follow(advised(no_room, 'without a copy (neoctl drop --now %s'))
         assert storage.wait() == 0
-        storage.start('--reset', '-y')
+        storage.start(*advised(summary, 'its database (`neostorage --reset`', 'replicator.py'),
+                      '-y')
         assert storage.wait() == 0
         storage.start()
         wait_for(lambda: 'PENDING' in cluster.ctl('print', 'node')[0], 'it has joined')
-        added = follow(advised(summary, 'database, and run `neoctl add all`', 'replicator.py'))
+        added = follow(advised(summary, 'start it, and run `neoctl add all`', 'replicator.py'))
         follow(advised(added, 'To move partitions there: neoctl tweak'))
         wait_for(lambda: not incomplete(cluster), 'it has caught up', interval=.1)
         assert not is_told()

@@ -94,8 +94,8 @@ def test_what_does_not_apply_is_ignored(export: Export) -> None:
 
 
 @pytest.mark.parametrize('typed, hint', [
-    ('NEO_RESET=yes', 'NEO has no such variable'),
-    ('NEO_FILE=neo.conf', 'NEO has no such variable'),
+    ('NEO_RESET=yes', '--reset works only on the command line'),
+    ('NEO_FILE=neo.conf', '--file works only on the command line'),
     ('NEO_MASTER=h:1', 'did you mean NEO_MASTERS?'),
     ('NEO_FILLRATE=1', 'did you mean NEO_FILL_RATE?'),
     ('neo_readers=2', 'did you mean NEO_READERS?'),

@@ -23,6 +23,14 @@ def read(monkeypatch, tmp_path):
     return with_variables
 
 
+def test_neither_it_nor_its_nodes_advise_the_option_of_a_daemon(read, monkeypatch):
+    read()
+    monkeypatch.setenv('NEO_RESET', 'yes')
+    _, hints = settings.read(parser().parse_args([]))
+    assert hints == ['NEO_RESET is ignored: NEO has no such variable']
+    assert 'NEO_RESET' not in os.environ
+
+
 def test_it_listens_beyond_loopback_only_with_a_name_and_protection(read):
     assert '--bind=127.0.0.1:10000' in read().arguments(MASTER)
     found = read(ADVERTISE='db', SECRET_FILE='TMP/secret')

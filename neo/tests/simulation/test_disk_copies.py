@@ -36,7 +36,7 @@ def test_a_forgotten_reset_does_not_lead_to_the_original(resetting: str, has_sta
     joined = {peer.data.name for peer in sim.primary().members.joined.values()}
     assert joined.isdisjoint(['S1s', 'S2s', 'A1s']) and len(sim.primary().members.clients) == 2
     if 'M1s' not in resetting:
-        assert 'Change node addresses' in staging.world.node('M1s').reason
+        assert '--reset-masters' in staging.world.node('M1s').reason
     sim.restart('S2')
     commits(sim)
 

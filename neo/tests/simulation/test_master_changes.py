@@ -379,7 +379,7 @@ def test_all_addresses_change_at_once() -> None:
     others = 'M4', 'M5', 'S1', 'S2'
     sim.restart(*others, 'A1', 'C1')
     sim.run_for(10)
-    assert not sim.running() and 'Change node addresses' in sim.world.node('M4').reason
+    assert not sim.running() and '--reset-masters' in sim.world.node('M4').reason
     sim.kill(*others)
     sim.resetting = set(others)
     sim.restart(*others)
