@@ -97,6 +97,21 @@ def test_a_server_may_return_late(new_server: NewServer, backup: Path) -> None:
     assert new.names() == 'early later page'
 
 
+@pytest.mark.parametrize('has_grown', [False, True])
+def test_a_server_may_return_without_its_volume(new_server: NewServer, backup: Path,
+                                                has_grown: bool) -> None:
+    old = site(new_server, backup, has_grown)
+    old.servers[0].ctl('set', 'rebuild-after', '5s')
+    new = under_other_names(new_server, backup, 'new-')
+    move(old, new)
+    first, _, last = new.servers
+    shutil.rmtree(last.directory)
+    assert_continues(new.start(), backup, 'later')
+    first.kill()                # the empty server has got its vote too
+    new.edit('latest')
+    assert new.names() == 'later latest page'
+
+
 @pytest.mark.parametrize('copied', [2, 3])
 def test_a_copy_under_other_names_leaves_production_alone(new_server: NewServer, backup: Path,
                                                           copied: int) -> None:

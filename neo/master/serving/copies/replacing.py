@@ -1,6 +1,7 @@
 """An empty storage takes the place of an absent one (docs/design/policies.md).
 
-    match      it has the same name and machine, and neither of the two has another match
+    match      it has the same name and machine, and neither of the two has another match;
+               or both belong to a neoserver that has got another name
     hand over  it is added, with a cell of each partition of the old storage, which keeps its own
     reverse    if the old database returns meanwhile, it replaces the newcomer in turn
     retire     the old storage leaves once all its partitions have enough verified copies
@@ -45,14 +46,31 @@ class Replacing:
                 places.setdefault((member.name, members.machine_of(id)), []).append(id)
         pending = [id for id in self.pending()
                    if id in members.known and members.known[id].left != Departure.DROPPED]
-        return {absent: new for ids in places.values() if len(ids) == 2
+        pairs = [ids for ids in places.values() if len(ids) == 2]
+        if members.fellows.is_in_server:        # so the list of masters names the storages' hosts
+            pairs += self._renamed([ids[0] for ids in places.values() if len(ids) == 1], pending)
+        return {absent: new for ids in pairs
                 for absent, new in (ids, ids[::-1]) if new in pending
                 and absent not in members.storages and absent not in table.leaving}
 
+    def _renamed(self, unmatched: list[str], pending: list[str]) -> list[list[str]]:
+        """Pair an absent storage whose server is no longer listed with the new one of a server that
+        is, unless there is a choice.  The others have brought their ids to their new names."""
+        members = self._members
+        listed = {host for host, _ in members.fellows.listed}
+        hosts = {id: address.host for id in unmatched if (address := members.known[id].address)}
+        gone = [id for id, host in hosts.items()
+                if host not in listed and id not in members.storages]
+        new = [id for id, host in hosts.items() if host in listed and id in pending]
+        return [gone + new] if len(gone) == len(new) == 1 else []
+
     def hand_over(self, old: str, new: str, reason: str) -> None:
         members, table = self._members, self._tables.newest
-        self._node.log('%s takes the place of %s, since it has the same name and machine, and %s',
-                       members.describe(new), old, reason, level=logging.WARNING)
+        why = 'it has the same name and machine'
+        if members.known[old].name != members.known[new].name:
+            why = 'its server is listed instead of that one'
+        self._node.log('%s takes the place of %s, since %s, and %s',
+                       members.describe(new), old, why, reason, level=logging.WARNING)
         members.set_added([new], True)
         self._write(rebuilds.handed_over(table, old, new), new)
 
