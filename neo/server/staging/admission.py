@@ -1,7 +1,9 @@
 """Whether a staging copy admits applications, and what its status says."""
 from enum import Enum, auto
 
+from ...cluster.monitoring.health import is_restoring
 from ...local.control import Message
+from ...protocol.packets import DescribeCluster
 from ..backups.admission import REFUSED, Admission
 from ..settings import Settings
 from ..volume import Volume
@@ -20,6 +22,15 @@ class Contents(Enum):
     NOTHING = auto()            # or an unfinished copy
     COPY = auto()
     SITE = auto()               # data without the mark
+
+
+def contents_of(description: DescribeCluster.Answer, was_set_aside: bool) -> Contents:
+    if description.staging:
+        return Contents.NOTHING if description.staging.is_unfinished else Contents.COPY
+    # Production's cluster is empty for a while during a restore.
+    if description.last_tid or is_restoring(description) or was_set_aside:
+        return Contents.SITE
+    return Contents.NOTHING
 
 
 class StagingAdmission(Admission):

@@ -5,7 +5,6 @@ import time
 from collections.abc import Callable
 from logging import INFO
 
-from ...cluster.monitoring.health import is_restoring
 from ...commands.base.locking import locked
 from ...copying.plan import Plan
 from ...history.errors import reason
@@ -16,7 +15,7 @@ from ..memory import release_free_memory
 from ..own_cluster import OwnCluster
 from ..settings import Origin
 from ..volume import Volume
-from .admission import Contents
+from .admission import Contents, contents_of
 from .refresh import refresh
 
 POLL, QUIET_POLL = 1.0, 10.0    # seconds between two looks at the cluster: empty, and filled
@@ -60,13 +59,7 @@ class StagingJob:
             self._log(INFO, 'this staging copy is complete, and admits applications')
 
     def _contents(self) -> Contents:
-        description = self._cluster.description()
-        if description.staging:
-            return Contents.NOTHING if description.staging.is_unfinished else Contents.COPY
-        # Production's cluster is empty for a while during a restore.
-        if description.last_tid or is_restoring(description) or self._volume.was_set_aside:
-            return Contents.SITE
-        return Contents.NOTHING
+        return contents_of(self._cluster.description(), self._volume.was_set_aside)
 
     def _report(self, contents: Contents) -> None:
         self._channel.send(contents=contents.name, problem='')

@@ -187,6 +187,15 @@ def test_the_objects() -> None:
     assert {resource['metadata']['namespace'] for resource in found.values()} == {'site'}
 
 
+def test_kubernetes_keeps_the_volumes_and_a_majority_of_the_pods() -> None:
+    found = render(replicas=3)
+    retention = found['StatefulSet']['spec']['persistentVolumeClaimRetentionPolicy']
+    assert retention == {'whenDeleted': 'Retain', 'whenScaled': 'Retain'}
+    assert found['PodDisruptionBudget']['spec']['maxUnavailable'] == 1
+    container, = pod_of(found['StatefulSet'])['containers']
+    assert container['readinessProbe']['httpGet']['path'] == '/up-to-date'
+
+
 def test_the_alerts_are_those_of_the_manual() -> None:
     found = render(monitoring=MONITORED)
     rules = found['PrometheusRule']['spec']['groups'][0]['rules']

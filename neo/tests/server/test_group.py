@@ -11,6 +11,7 @@ from ...protocol.limits import MiB
 from ...server.backups.admission import ASKING, Admission
 from ...server.members.membership import Standing
 from ...server.members.retired import Retired, RetiredNote
+from ...server.renaming import was_renamed
 from ...server.supervision.group import SHORT_LIST, Group, in_effect
 from ...server.volume import DATABASE, STATE, SavedCluster, Volume
 from ..full_disk import SmallDisk
@@ -218,3 +219,13 @@ def test_a_list_of_one_does_not_shut_out_the_masters_that_vote(volume: Volume, v
     save_cluster(volume, voters)
     assert '--masters=' + expected in options_of_master(volume, given)
     assert bool(in_effect(start_with(volume, given), volume).saved_masters) == (given != expected)
+
+
+@pytest.mark.parametrize('stored, given, expected', [
+    ('127.0.0.2:10100 127.0.0.2:10200', THREE, True), ('', THREE, False),
+    (THREE, THREE, False), (THREE, OWN, False), (OWN, THREE, False),
+    (OTHERS + ' 127.0.0.2:10100', THREE, False), ('127.0.0.2:10100', OTHERS, False)])
+def test_only_a_listed_server_forgets_its_masters_and_only_if_all_are_new(
+        volume: Volume, stored: str, given: str, expected: bool) -> None:
+    save_cluster(volume, listed=stored)
+    assert was_renamed(start_with(volume, given), volume) == expected

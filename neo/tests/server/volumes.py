@@ -2,9 +2,10 @@
 from contextlib import closing
 from pathlib import Path
 
+from ...cluster.addresses import parse
 from ...cluster.table.partition_table import PartitionTable
 from ...master.leading.state import State
-from ...protocol.types import Address, CellState, Member
+from ...protocol.types import Address, CellState, Listed, Member
 from ...runtime.daemon.statefile import StateFile
 from ...scripts.server_processes import parser
 from ...server import settings
@@ -21,9 +22,12 @@ MEMBERS = tuple(Member(id, id.encode() * 8, id, Address('127.0.0.1', port) if po
 
 
 def save_cluster(volume: Volume, masters: str = 'M1 M2 M3', replicas: int = 1,
-                 is_committed: bool = True) -> None:
+                 is_committed: bool = True, listed: str = '') -> None:
+    """`listed` has the addresses that the cluster has stored for its masters."""
     (volume.path / DATABASE).write_bytes(b'data')
-    table = PartitionTable(1, 1, replicas, [{'S1': CellState.UP_TO_DATE}], masters.split())
+    addresses = [Address(*parse(word, 0)) for word in listed.split()]
+    table = PartitionTable(1, 1, replicas, [{'S1': CellState.UP_TO_DATE}], masters.split(),
+                           listed=map(Listed, masters.split(), addresses))
     with closing(StateFile(str(volume.path / STATE))) as file:
         state = State(file, 'main', b'i' * 16)
         state.put(cluster_id=SITE, table=table.pack())
