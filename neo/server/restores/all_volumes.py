@@ -58,13 +58,6 @@ class AllVolumes:
             return ''
         return 'an answer from ' + ' and '.join(sorted(absent.host for absent in view.absent))
 
-    def with_commits(self, has_data: bool) -> list[str]:
-        """Return the hosts whose files may have commits.  A volume also awaits a restore if it has
-        only lost the file of its master."""
-        return [member.host for member in self.view().members
-                if not member.state.awaits_restore or member.state.last_commit
-                or has_data and member.is_running]
-
     def why_not_begin(self) -> str | None:
         """A running site is restored without its absent members, but a lost one is not."""
         own = self._members.describe(self._members.own).state

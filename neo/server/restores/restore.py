@@ -431,7 +431,7 @@ class ServerRestore(RestoreDialog):
     def _with_commits(self, findings: Findings) -> list[str]:
         """Return the hosts whose files may have commits."""
         if self._all_volumes:
-            return self._all_volumes.with_commits(findings.has_data)
+            return earlier_files.hosts_with_commits(self._all_volumes.view(), findings.has_data)
         is_empty = self._volume.awaits_restore and not findings.has_data
         return [] if is_empty else [earlier_files.LONE]
 

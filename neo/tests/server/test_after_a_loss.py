@@ -1,4 +1,5 @@
 """The restore after a loss: its waits, its question, and the backup that it leaves behind."""
+import signal
 from collections.abc import Callable
 from contextlib import closing
 from pathlib import Path
@@ -7,12 +8,14 @@ import pytest
 
 from ...client.exception import ClusterRefused
 from ...cluster.table.blob_settings import url_of
+from ...restoring.places.interface import WRITER
 from ...server.restores import earlier_files, waiting
 from ..advice import advised
 from ..buckets import new_prefix
 from ..buckets import server as store
 from ..daemons import wait_for
 from .servers import Server, files_of, lost_site, make_silent
+from .test_membership import member, view
 from .test_restores import at
 
 type NewServer = Callable[..., Server]
@@ -34,6 +37,13 @@ def test_only_files_that_have_served_are_warned_of() -> None:
     assert earlier_files.warnings([earlier_files.LONE], False) == [earlier_files.FOREVER]
 
 
+def test_a_volume_that_awaits_a_restore_may_still_have_commits() -> None:
+    found = view(member('served', awaits_restore=False), member('without master', last_commit=5),
+                 member('running', is_running=True), member('empty'))
+    assert earlier_files.hosts_with_commits(found, False) == ['served', 'without master']
+    assert earlier_files.hosts_with_commits(found, True) == ['served', 'without master', 'running']
+
+
 def old_backup_line(server: Server) -> str:
     lines = server.ctl('print', 'summary').splitlines()
     return ''.join(line for line in lines if line.startswith('old backup '))
@@ -45,6 +55,7 @@ def remove_as_advised(server: Server) -> None:
     command = advised(old_backup_line(server), 'in time, run `neobackup --remove %s`')
     wait_for(lambda: 'would be deleted' in server.run('neobackup', *command, '-n', status=None),
              'the new backup', interval=.3)
+    assert 'is removed' not in server.run('neobackup', *command, '-n', '-y')
     assert 'add -y' in server.run('neobackup', *command, status=1)
     place = server.variables['BACKUP']
     assert 'is not an old backup' in server.run('neobackup', '--remove', place, '-y', status=1)
@@ -106,14 +117,26 @@ def test_an_old_generation_is_removed(new_server: NewServer, tmp_path: Path) -> 
 @pytest.mark.release
 def test_only_the_site_removes_its_old_backup(new_server: NewServer, backup: Path) -> None:
     lost = lost_site(new_server, backup)
+    record_of_lost = min((backup / WRITER).iterdir()).read_bytes()
     new = new_server('new', BACKUP=backup).start()
     new.ctl('restore', '-y')
     new.wait_backup()
-    new.stop()
-    make_silent(backup)
     old, = backup.glob('earlier-*')
     before = files_of(old)
     command = 'neobackup', '--remove', old, '-y'
+    wait_for(lambda: 'would be deleted' in new.run(*command, '-n', status=None), 'the new backup')
+
+    # Another volume has taken the backup over, and this server has yet to notice that.
+    new.signal('neobackup', signal.SIGSTOP)
+    record = min((backup / WRITER).iterdir())
+    own_record = record.read_bytes()
+    record.write_bytes(record_of_lost)
+    assert 'on another volume' in new.run(*command, status=1)
+    record.write_bytes(own_record)
+    new.signal('neobackup', signal.SIGCONT)
+
+    new.stop()
+    make_silent(backup)
     assert 'on a server of that site' in new.run(*command, status=1)
     lost.start().wait_status('another volume has continued the backup')
     assert 'may still be needed' in lost.run(*command, status=1)

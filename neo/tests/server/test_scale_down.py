@@ -223,6 +223,37 @@ def test_one_server_without_the_command_loses_nothing(new_server: NewServer) -> 
     assert trio.names() == 'page'
 
 
+def test_a_server_without_the_backup_or_the_data_does_not_stay(new_server: NewServer,
+                                                               backup: Path) -> None:
+    trio = Trio(new_server)
+    first, second, _ = trio.servers
+    second.variables['BACKUP'] = backup
+    trio.start().edit('page')
+    trio.wait_redundant()
+    assert 'only %s has a backup' % second.host in first.ctl('scale-down', '-y', status=1)
+
+    nodes = first.ctl('print', 'node', 'storage').splitlines()
+    storage, = [line.split()[0] for line in nodes if first.host + ':' in line]
+    first.ctl('set', 'replicas', 1, '-y')
+    first.ctl('drain', storage)
+    assert 'has no copies' in first.ctl('scale-down', '-y', status=1)
+
+
+def test_no_copy_is_dropped_while_the_backup_lacks_commits(new_server: NewServer,
+                                                           backup: Path) -> None:
+    trio = Trio(new_server)
+    first = trio.servers[0]
+    first.variables['BACKUP'] = backup
+    trio.start().edit('page')
+    trio.wait_redundant()
+    trio.wait_backup()
+    first.signal('neobackup', signal.SIGSTOP)
+    trio.edit('unsaved')
+    said = first.ctl('scale-down', '-y', '--timeout', 5, status=1)
+    assert 'timed out: waiting until the backup has the last commits' in said
+    assert Volume(str(first.directory)).cluster().copies == 3
+
+
 def test_a_growth_without_newcomers_is_given_up(new_server: NewServer, backup: Path) -> None:
     trio = Trio(new_server, BACKUP=backup)
     first = trio.servers[0]
