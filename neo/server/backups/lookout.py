@@ -6,6 +6,7 @@ from ...backup.location import InBucket
 from ...backup.saving.appending import Copying
 from ...backup.saving.coverage import Coverage, coverage_of
 from ...backup.store.directory import Directory
+from ...backup.store.file_format import Name
 from ...cluster.ids import time_of
 from ...cluster.monitoring.health import is_restoring
 from ...protocol.packets import DescribeCluster
@@ -135,6 +136,13 @@ class Lookout:
             return AS_DATA[coverage_of(directory, copying, copying.read_state())]
 
     # -- a place that was emptied -----------------------------------------------------------------
+    def finds_files(self, description: DescribeCluster.Answer) -> bool:
+        """Return whether the cluster's backup has any file.  Unlike a look, this only lists."""
+        assert description.cluster_id is not None
+        backups = self._site.backups
+        with backups.access.opened(backups.location_for(description.cluster_id)) as directory:
+            return any(map(Name.parse, directory.medium.names()))
+
     def remember_backup(self, record: Record) -> None:
         self._last_place.remember(self._sighting(record))
 

@@ -6,7 +6,6 @@ from contextlib import closing, suppress
 from dataclasses import replace
 from pathlib import Path
 
-
 from ...backup.location import Location
 from ...backup.store.errors import NotEncrypted, WrongKey
 from ...cli.identity import applications_of, portrait
@@ -38,7 +37,7 @@ from ..backups.admission import with_file
 from ..backups.backup_place import FAILURES, BackupPlace
 from ..backups.lookout import Lookout
 from ..backups.pause import Pause
-from ..backups.right_to_write import Record
+from ..backups.right_to_write import Record, Verdict, decide
 from ..members.members import Members
 from ..memory import release_free_memory
 from ..own_cluster import OwnCluster
@@ -86,7 +85,7 @@ class ServerRestore(RestoreDialog):
         self._has_consent = self._is_restored = self._has_new_files = False
         self._can_return = False                # to a site in the files that are replaced
         self._neoctl = facts['neoctl']
-        self._has_lost_backup = bool(facts.get('has_lost_backup'))
+        self._has_lost_backup = False
 
     def close(self) -> None:
         self._pause.close()
@@ -116,8 +115,6 @@ class ServerRestore(RestoreDialog):
                                  self._pause.held):
             return
         self._point_out_other_backup()
-        if self._has_lost_backup and self._has_backup_returned():
-            self._has_lost_backup = False
         if self._request.is_preview:
             self._record = self._backup.writer.read()
         else:
@@ -125,6 +122,7 @@ class ServerRestore(RestoreDialog):
             self._check_source_unused()
         self._is_own = self._backup.writer.is_own(self._record)
         findings = self._first_findings()
+        self._has_lost_backup = self._was_place_emptied()
         if self._request.is_preview:
             self._preview(findings)
             return
@@ -175,14 +173,18 @@ class ServerRestore(RestoreDialog):
         except FAILURES:                # the restore itself reports that
             pass
 
-    def _has_backup_returned(self) -> bool:
-        """The server takes up to a minute to see files that were fetched for this restore."""
+    def _was_place_emptied(self) -> bool:
+        """The server's verdict is not enough.  It has none yet if it has just started, and it takes
+        up to a minute to see files that were fetched for this restore."""
+        is_reported = bool(self._server.ask(control.DESCRIBE).get('has_lost_backup'))
         with suppress(*FAILURES):       # the restore itself reports that
-            if description := self._cluster.wait_running(0):
+            description = self._cluster.wait_running(0)
+            if description and not self._volume.awaits_restore:
                 lookout = Lookout(self._backup, self._volume, self._cluster)
-                lookout.look(description)
-                return lookout.files > 0
-        return False
+                if lookout.finds_files(description):
+                    return False
+                return is_reported or decide(lookout.look(description)).verdict is Verdict.EMPTIED
+        return is_reported
 
     def _point_out_other_backup(self) -> None:
         """A missing slash makes rsync put the off-site copy into a subdirectory."""

@@ -1,7 +1,8 @@
 """The table of docs/design/server.md, "Who writes the backup", with real servers."""
 import shutil
+import signal
 import time
-from contextlib import closing
+from contextlib import closing, suppress
 
 import pytest
 import ZODB
@@ -249,6 +250,37 @@ def test_a_restore_begins_a_backup_in_an_emptied_place_only_with_consent(new_ser
     server.ctl('restore', '--from', mirror, '-y')
     assert server.names() == 'page'
     server.wait_backup()
+
+
+@pytest.mark.release
+def test_a_restore_that_has_waited_for_its_server_leaves_the_place_empty(new_server, backup, capfd):
+    """The server cannot look there before its admin node answers."""
+    server = stopped_site(new_server, backup)
+    mirror = shutil.copytree(backup, backup.with_name('mirror'))
+    make_silent(mirror)
+    server.start().edit('bad')
+    server.stop()
+    empty(backup)
+    said = []
+
+    def has_said(text):
+        said.extend(capfd.readouterr())
+        return text in ''.join(said)
+
+    def freeze_admin():
+        with suppress(StopIteration):
+            server.signal('neoadmin', signal.SIGSTOP)
+            return True
+
+    server.launch()
+    wait_for(freeze_admin, 'the admin node')
+    with server.popen('neoctl', 'restore', '--from', mirror):
+        try:
+            wait_for(lambda: has_said('for the nodes of this server'), 'the wait')
+        finally:
+            server.signal('neoadmin', signal.SIGCONT)
+    assert not list(backup.glob('*.neobackup'))
+    assert has_said('erase the last copy'), ''.join(said)
 
 
 @pytest.mark.release
