@@ -9,7 +9,7 @@ from ...protocol import limits
 from ...protocol.errors import ProtocolError
 from ...protocol.packets import (ClusterStateChanged, HoldFinish, MastersKnown, NodesChanged,
                                  RefusePrimary, TableChanged)
-from ...protocol.types import MAX_ID, ClusterState, ErrorCode, NodeKind
+from ...protocol.types import MAX_ID, ClusterState, NodeKind
 from ..commit import finish, retry
 from ..exception import ClusterRefused
 from .sites.state import OLD_TERM
@@ -48,8 +48,6 @@ class Greeting(Context):
 
     def refused(self, client, peer, error):
         client.close(peer)
-        if error.error == ErrorCode.ANOTHER_CLUSTER and client.cluster_id is not None:
-            client.was_turned_away = True
         lost(client, error.message, error.error in FINAL)
 
 
