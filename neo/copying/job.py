@@ -5,9 +5,9 @@ import time
 from collections.abc import Iterator
 from contextlib import ExitStack, closing, contextmanager
 from functools import partial
-from tempfile import TemporaryDirectory
 
 from ..cli.console import Console
+from ..client.blobs.temporary_directory import spool_directory
 from ..cluster.table.blob_settings import copy_notice
 from ..cluster.table.incomplete import ACCEPT
 from ..cluster.table.policies import KEEP_HISTORY, POLICIES
@@ -60,7 +60,7 @@ class Job:
 
     def _attempt(self, opened: ExitStack) -> Report | Preview:
         source = self._source
-        spool = opened.enter_context(TemporaryDirectory(prefix=self._console.program + '-'))
+        spool = opened.enter_context(spool_directory())
         if self._plan.hands_over and self._destination.is_cluster:
             # The survey may fail, or be interrupted, and a backend must not start after that.
             with closing(self._destination.open(spool)) as cluster:
@@ -141,7 +141,8 @@ class Job:
         if self._is_migration and target.is_cluster and not self._source.keeps_history:
             notify(_history_notice(self._source, target))
         if plan.blobs and not plan.standby:
-            if notice := copy_notice(self._source.facts().policies, policies, target.name):
+            if notice := copy_notice(self._source.facts().policies, policies, target.name,
+                                     is_staging=plan.refresh):
                 notify(notice)
         if not (plan.history or plan.refresh) and self._source.is_backend_file:
             notify('later commits are not copied, and --no-history does not check for writers.'

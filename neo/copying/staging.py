@@ -2,11 +2,11 @@
 has been read, and the operator has agreed."""
 import os
 from collections.abc import Iterable
-from tempfile import TemporaryDirectory
 
 from ..cli.confirmation import UNCHANGED, Declined
 from ..cli.console import Console
 from ..cli.identity import outline
+from ..client.blobs.temporary_directory import spool_directory
 from ..client.exception import RequestRefused
 from ..cluster.addresses import parse_masters
 from ..cluster.formatting import printable
@@ -78,7 +78,7 @@ class Staging:
             number = self._read(source.transactions(0))
             source.cursor.position = 0
         else:
-            with TemporaryDirectory(prefix='neo-refresh-') as spool, Latest(spool) as latest:
+            with spool_directory() as spool, Latest(spool) as latest:
                 state = LatestState(source, latest, self._progress.update)
                 state.index(0)
                 number = self._read(state.transactions())

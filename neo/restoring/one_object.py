@@ -1,5 +1,4 @@
 """`--object`: committing an earlier state of one object, while the site runs."""
-import tempfile
 from contextlib import closing
 
 from ZODB.POSException import ConflictError
@@ -9,6 +8,7 @@ from ..backup.store.errors import BackupError, Damaged, DamagedContent
 from ..backup.store.file_format import LOST_RECORD
 from ..backup.verifying import report
 from ..cli.identity import outline
+from ..client.blobs.temporary_directory import spool_directory
 from ..cluster.formatting import count, printable
 from ..cluster.ids import tid_text
 from ..copying.backup.objects import ObjectRestore
@@ -27,7 +27,7 @@ def restore_object(copier: Copier, point: Point, oid: int, connect: Connector) -
         copier.console.notify(gap.warning)
     while True:
         try:
-            with tempfile.TemporaryDirectory(prefix='neobackup-') as spool:
+            with spool_directory() as spool:
                 return _attempt(copier, source, oid, connect, spool)
         except DamagedContent as error:
             source.recover(error)

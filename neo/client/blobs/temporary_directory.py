@@ -12,8 +12,8 @@ import socket
 import tempfile
 import time
 import weakref
-from collections.abc import Iterable, Mapping
-from contextlib import suppress
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import contextmanager, suppress
 from fcntl import LOCK_EX, LOCK_NB, LOCK_SH, flock
 from hashlib import blake2b
 from pathlib import Path
@@ -81,6 +81,16 @@ class ProcessDirectory:
 
     def remove(self) -> None:
         _remove(*self._arguments)
+
+
+@contextmanager
+def spool_directory() -> Iterator[str]:
+    """Like `TemporaryDirectory`, but the next one also removes what a killed process has left."""
+    directory = ProcessDirectory([tempfile.gettempdir()])
+    try:
+        yield directory.path
+    finally:
+        directory.remove()
 
 
 def _lock(path: str, kind: int) -> int:

@@ -128,16 +128,19 @@ def store_text(settings: BlobSettings) -> str:
         'new blobs above %s go to %s' % (exact_size(settings.above), location_of(bucket)))
 
 
-def copy_notice(source: Policies | None, destination: Policies | None, name: str) -> str | None:
+def copy_notice(source: Policies | None, destination: Policies | None, name: str,
+                is_staging: bool) -> str | None:
     """Return a warning if a copy would put blobs into the cluster `name` that its source keeps in a
     bucket."""
     bucket = source and bucket_of(source.blobs, source.blobs.current)
     if not bucket or destination is None or destination.blobs.current is not None:
         return None
-    return ('the source keeps its blobs in %s, but %s has no bucket, so its storages need room for'
-            ' all of them. If this is a restore drill, let it continue. Otherwise, to keep them in'
-            ' a bucket, stop this command and run `neoctl set blob-store URL` first'
-            % (url_of(bucket), name))
+    text = ('the source keeps its blobs in %s, but %s has no bucket, so its storages need room for'
+            ' all of them' % (url_of(bucket), name))
+    if is_staging:                      # that is usual there, and a server may be filling itself
+        return text
+    return text + ('. If this is a restore drill, let it continue. Otherwise, to keep them in a'
+                   ' bucket, stop this command and run `neoctl set blob-store URL` first')
 
 
 def overlap(one: Bucket, other: Bucket) -> bool:

@@ -1,6 +1,5 @@
 """Reads all that a restore would read, and measures what it would store.  A file or a blob that
 several points in time share is read once."""
-import tempfile
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
@@ -15,6 +14,7 @@ from ...backup.store.entries import (CHUNK, METADATA, REMOVED, STORED, STORED_BL
 from ...backup.store.errors import DamagedContent
 from ...backup.store.file_format import Name, Summary
 from ...cli.progress import Progress
+from ...client.blobs.temporary_directory import spool_directory
 from ...protocol.limits import BLOB_CHUNK, MiB
 from ..latest import Latest
 from .blob_search import BlobSearch
@@ -105,7 +105,7 @@ class Verification:
         def entries() -> Iterator[Entry]:
             return self._counted(self._directory.stored_entries(links, point))
 
-        with tempfile.TemporaryDirectory() as spool, Latest(spool) as latest:
+        with spool_directory() as spool, Latest(spool) as latest:
             # Garbage counts as present: whether its pack has finished does not matter much.
             for past, oids in changes_in(entries(), collected=0):
                 latest.add(past.tid, oids)

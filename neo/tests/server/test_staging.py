@@ -182,6 +182,7 @@ def expect_site(site: Server) -> None:
 
 def test_a_killed_copy_resumes(staging: Server, store: FaultyStore, bucket: Bucket) -> None:
     store.inject(hold := Hold(), path='blobs/')
+    staging.wrapper = ['env', '-u', 'TMPDIR']           # so its temporary files are on the volume
     staging.start()
     wait_for(lambda: 'unfinished since' in staging.ctl('print', 'summary', status=None), 'a copy')
     expect_closed(staging)
@@ -194,6 +195,9 @@ def test_a_killed_copy_resumes(staging: Server, store: FaultyStore, bucket: Buck
     hold.release()
     expect_site(staging)
     wait_for(lambda: is_ready(staging), 'readiness')
+    assert not [path for path in staging.directory.glob('neo*-*') if path.is_dir()]
+    assert 'need room for all of them' in staging.log()
+    assert 'stop this command' not in staging.log()
 
     # Production's blobs are not the copy's to delete.
     with staging.root() as root:
