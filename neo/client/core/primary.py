@@ -9,7 +9,7 @@ from ...protocol import limits
 from ...protocol.errors import ProtocolError
 from ...protocol.packets import (ClusterStateChanged, HoldFinish, MastersKnown, NodesChanged,
                                  RefusePrimary, TableChanged)
-from ...protocol.types import MAX_ID, ClusterState, NodeKind
+from ...protocol.types import MAX_ID, ClusterState, ErrorCode, NodeKind
 from ..commit import finish, retry
 from ..exception import ClusterRefused
 from .sites.state import OLD_TERM
@@ -48,7 +48,8 @@ class Greeting(Context):
 
     def refused(self, client, peer, error):
         client.close(peer)
-        lost(client, error.message, error.error in FINAL)
+        lost(client, error.message, error.error in FINAL,
+             may_be_replaced=error.error != ErrorCode.VERSION)
 
 
 def _fault(client, answer):
@@ -77,14 +78,14 @@ def _lack(client, answer):
                 '%#x' % (answer.last_tid, client.heard))
 
 
-def lost(client, reason, final=False):
+def lost(client, reason, final=False, may_be_replaced=True):
     """Nothing counts any more that was not in *finish*; all begins anew when one is back.  `final`:
-    that master will never be of use."""
+    that master will never be of use.  `may_be_replaced`: a restore could explain that."""
     if client.phase != ClusterState.RECOVERING:
         client.lost_at = client.now
         client.log('the primary was lost (%s): reconnecting. Cached objects remain'
                    ' readable', reason)
-    if final and client.cluster_id is not None:
+    if final and may_be_replaced and client.cluster_id is not None:
         client.was_turned_away = True
     client.seek.failed(client, reason, final)
     client.without_primary(reason)

@@ -72,6 +72,17 @@ def test_an_application_that_has_survived_a_restore_is_told_to_restart(has_new_s
     assert REPLACED in str(ready.error) and 'switchover' not in str(ready.error)
 
 
+def test_a_refusal_for_the_version_is_no_sign_of_a_restore():
+    c = Conversation(wait_timeout=5.0)
+    c.up()
+    c.master.breaks()
+    ready = c.do('when_ready')
+    c.wait(1)
+    c.accepts(MASTER).refuses(Identify, ErrorCode.VERSION, 'upgrade this client')
+    c.wait(6)
+    assert 'upgrade this client' in str(ready.error) and REPLACED not in str(ready.error)
+
+
 def test_a_storage_that_is_not_there_is_named():
     c = Conversation(storages=2, wait_timeout=10.0)
     c.welcome(last_tid=10)
