@@ -43,6 +43,9 @@ class StagingAdmission(Admission):
         self._place = settings.staging_from.place
         self._contents: Contents | None = None
         self._was_filled = False
+        cluster = volume.cluster()
+        if cluster.id and not cluster.is_sole:  # it cannot run alone, so the job would never report
+            self._contents = Contents.SITE
 
     def report(self, message: Message) -> None:
         self._problem = message.get('problem', self._problem)

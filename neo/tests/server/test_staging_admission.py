@@ -14,6 +14,7 @@ from ...server.volume import DATABASE, Volume
 from ..cluster.test_health import described
 from ..forkserver import ROOT
 from ..needs import need_program, need_root
+from .volumes import save_cluster
 
 # Prints the backup of a container whose root is the first argument.
 SHOW_BACKUP = '''
@@ -62,6 +63,13 @@ def test_the_volume_of_a_site_stays_as_it_is(volume: Volume, awaits_restore: boo
     assert admission.refusal() == admission.why_exit
     assert not (admission.may_back_up or admission.problem())
     assert volume.awaits_restore == awaits_restore
+
+
+def test_one_volume_of_several_is_refused_although_its_cluster_cannot_run(volume: Volume) -> None:
+    save_cluster(volume, 'M1', replicas=0)
+    assert not start(volume).why_exit
+    save_cluster(volume)
+    assert 'has a site that is not a staging copy' in start(volume).why_exit
 
 
 def test_a_copy_that_loses_its_mark_keeps_serving(volume: Volume) -> None:
