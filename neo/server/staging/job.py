@@ -3,7 +3,7 @@ its mark."""
 import signal
 import time
 from collections.abc import Callable
-from logging import INFO
+from logging import INFO, WARNING
 
 from ...commands.base.locking import locked
 from ...copying.plan import Plan
@@ -22,6 +22,8 @@ POLL, QUIET_POLL = 1.0, 10.0    # seconds between two looks at the cluster: empt
 FIRST_PAUSE, LAST_PAUSE = 2.0, 60.0     # seconds after a failure; they double each time
 # The pause grows to this multiple of an attempt, which may have downloaded all of a damaged backup.
 PAUSE_PER_ATTEMPT = 10
+UNFINISHED = ('this staging copy is unfinished, and now gets the latest state. If an interrupted'
+              ' restore was to bring another one, repeat that once the copy is complete')
 
 
 class StagingJob:
@@ -84,6 +86,8 @@ class StagingJob:
         def confirm(loss: str, about: str) -> None:
             """The cluster has nothing to lose."""
 
+        if self._cluster.description().staging:
+            self._log(WARNING, UNFINISHED)
         request = RestoreRequest(options=Plan(verifies_first=False))
         refresh(request, self._origin, self._cluster.conf, confirm,
                 on_open=lambda: self._channel.send(problem=''))

@@ -5,6 +5,7 @@ import time
 from collections.abc import Callable
 from contextlib import closing
 from dataclasses import replace
+from itertools import count
 
 from ...backup.access import Access
 from ...backup.location import InDirectory, Location
@@ -30,10 +31,15 @@ from ..settings import Origin
 NOT_ENCRYPTED = 'the backup in %s is not encrypted: remove NEO_ENCRYPTION_KEY'
 NO_DIRECTORY = 'there is no directory %s: check its name, and that its disk is mounted'
 STARTING_AGAIN = 'production has merged or expired files of its backup meanwhile: continuing'
+UNVERIFIED = ('production changes its backup too often to verify it first. If it turns out to be'
+              ' damaged, this copy stays closed until a restore succeeds')
+# A copy resumes where it has stopped.  A verification begins again, and with a large backup,
+# production would overtake each one.
+VERIFICATIONS = 2
 
 
 class Overtaken(MigrationError):
-    """The backup has lost files while it was read, so a failure says nothing about it."""
+    """The backup has lost files while it was read, so a failure may say nothing about it."""
 
 
 def refresh(request: RestoreRequest, origin: Origin, conf: str, confirm: Confirm,
@@ -42,7 +48,7 @@ def refresh(request: RestoreRequest, origin: Origin, conf: str, confirm: Confirm
     is known to have the wanted state.  Raises FAILURES, KeyboardInterrupt, and what `confirm`
     raises."""
     options = replace(request.options, refresh=True, dry_run=request.is_preview)
-    while True:
+    for number in count(1):
         attempt = Attempt(replace(request, options=options), origin, conf, confirm, neoctl)
         with closing(attempt):
             try:
@@ -50,9 +56,9 @@ def refresh(request: RestoreRequest, origin: Origin, conf: str, confirm: Confirm
                 return
             except Overtaken:
                 attempt.show(STARTING_AGAIN)
-        # A copy resumes where it has stopped.  A verification would begin again, and with a large
-        # backup, production would overtake each one.
-        options = replace(options, verifies_first=False)
+                if options.verifies_first and number == VERIFICATIONS:
+                    attempt.show(UNVERIFIED)
+                    options = replace(options, verifies_first=False)
 
 
 class Attempt(RestoreDialog):
