@@ -50,8 +50,8 @@ from .new_files import DAMAGED, Findings
 from .replacement import Planner, Replacement
 
 START = 30.0                    # seconds in which an intact cluster is running
-TAKEOVER = ('this server would continue the backup in %s, which another volume has written until'
-            ' %s. If that is production, and this is a copy, do not go on')
+TAKEOVER = ('this server would back up into %s, which another volume has written until %s. If that'
+            ' volume still runs production, and this is a copy, do not go on')
 GROWN = ('this cluster has other machines, whose copies a restore must not ignore: see "Emergencies'
          ' on several machines" in docs/growing.md')
 NOT_ENCRYPTED = ('the backup in %s is not encrypted, and a server with NEO_ENCRYPTION_KEY reads'
