@@ -125,9 +125,12 @@ def test_it_waits_for_a_backup(new_server: NewServer, tmp_path: Path) -> None:
     staging.stop()
     staging.start().wait_status(FAILING)        # production has no transaction yet
     expect_closed(staging)
-    production.edit('page')
+    # Only the root is committed: of two commits, the copy might get just the first.
+    assert production.names() == ''
     staging.wait_log(COMPLETE, 90)
-    assert staging.names() == 'page'
+    tid = production.ctl('print', 'ids').partition('last_tid = ')[2].split()[0]
+    assert 'restored and compared: 1 transaction, up to ' + tid in staging.log()
+    assert staging.names() == ''
 
 
 # -- from a bucket --------------------------------------------------------------------------------
@@ -190,6 +193,7 @@ def test_a_killed_copy_resumes(staging: Server, store: FaultyStore, bucket: Buck
     staging.kill()
 
     staging.start().wait_log('resuming the refresh')
+    assert 'gets the latest state' in staging.log()
     expect_closed(staging)
     store.heal()
     hold.release()
@@ -311,3 +315,26 @@ def test_production_removes_files_at_any_moment(new_server: NewServer, store: Fa
             break
     assert 'damaged' not in ''.join(outputs)
     assert any('merged or expired' in output and 'resuming' in output for output in outputs)
+
+
+def test_a_merge_does_not_let_a_damaged_backup_erase_the_copy(new_server: NewServer,
+                                                              store: FaultyStore) -> None:
+    url = url_of(new_prefix())
+    production = new_server('production', AWS_ENDPOINT_URL=server().endpoint).start()
+    production.edit('page')
+    production.run('neobackup', url, '-c', 'main')
+    staging = new_server('staging', STAGING_FROM=url, AWS_ENDPOINT_URL=store.endpoint).start()
+    staging.edit('trial')
+    with production.root() as root:
+        root['file'] = Blob(CONTENT)
+    production.run('neobackup', url, '-c', 'main')
+    with Access(endpoint=server().endpoint).opened(located(url)) as directory:
+        content = max(directory.medium.files('blobs', recursive=True), key=lambda file: file.size)
+        directory.medium.remove(content.name)
+        directory.medium.put(content.name, bytes(content.size))
+
+    store.inject(merge := Merge(url), 'GET', '.neobackup')
+    merge.reset(1)
+    said = staging.ctl('restore', '-y', status=1)
+    assert 'merged or expired' in said and 'erasing' not in said
+    assert staging.names() == 'page trial'
