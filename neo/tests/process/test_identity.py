@@ -39,6 +39,11 @@ def test_all_changes_need_a_master_of_the_file(prod, tmp_path, capsys, monkeypat
         for entry in sum(TABLE.values(), []):
             if not issubclass(entry, ClusterCommand) or entry.name.startswith(QUERIES):
                 continue
+            if entry.name == 'scale-down':      # it takes only the file of a neoserver
+                with pytest.raises(SystemExit, match='2'):
+                    main(['-f', file, entry.name, '-y'])
+                assert 'the neoserver that stays' in capsys.readouterr().err
+                continue
             if entry.destroys:
                 typed = '%s %s -y' % (entry.name, ARGUMENTS.get(entry.name, [''])[0])
             else:
