@@ -15,6 +15,7 @@ import time
 from collections import defaultdict
 from contextlib import contextmanager, nullcontext, suppress
 from functools import cache
+from importlib.util import find_spec
 from itertools import count
 from pathlib import Path
 
@@ -22,16 +23,15 @@ ROOT = Path(__file__).resolve().parents[2]
 sys.path.insert(0, str(ROOT))
 
 from . import launch  # noqa: E402
+from .credentials import Credentials  # noqa: E402
 
 from neo.cluster.addresses import is_loopback  # noqa: E402
-from neo.cluster.nodes.roles import NODE, OPERATOR  # noqa: E402
 from neo.cluster.table.partition_table import PartitionTable  # noqa: E402
 from neo.local.cluster import LocalCluster  # noqa: E402
 from neo.local.ports import Port  # noqa: E402
 from neo.local.process import Child, poll  # noqa: E402
 from neo.protocol.types import NodeState  # noqa: E402
 from neo.runtime.ask import NoAnswer  # noqa: E402
-from neo.scripts.neosimple import files, make_certificates  # noqa: E402
 from neo.tests.servers.mariadb import MariaDB  # noqa: E402
 from neo.tests.servers.postgresql import PostgreSQL  # noqa: E402
 
@@ -89,6 +89,7 @@ class Peer:
     address: str
     root = ROOT             # the checkout it is of
     host = storage_host = LOOPBACK
+    is_encrypted = False
 
     def __init__(self, profiler=None):
         self.profiler = profiler
@@ -98,9 +99,19 @@ class Peer:
         self.turns = defaultdict(count)     # lets a workload use other data in each round
         self.late = False       # its clients were killed, since they took too long
         self.dir = tempfile.mkdtemp(prefix='bench-')
+        self.credentials = Credentials(Path(self.dir, 'credentials'))
+
+    @property
+    def contact(self):
+        """What `open_storage` needs to connect."""
+        if self.is_encrypted:
+            return '%s#%s' % (self.address, self.credentials.directory)
+        return self.address
 
     def __enter__(self):
         try:
+            if self.is_encrypted:
+                self.credentials.create()
             self.start()
         except BaseException:
             self.stop()
@@ -209,7 +220,7 @@ class Peer:
         """A Worker that does this; see work.py."""
         worker = next((worker for worker in self.workers if not worker.busy), None)
         if worker is None:
-            worker = Worker(self._client(sys.executable, str(WORK), self.name, self.address))
+            worker = Worker(self._client(sys.executable, str(WORK), self.name, self.contact))
             self.workers.append(worker)
         worker.begin(work, *args)
         return worker
@@ -325,7 +336,7 @@ class WatchedCluster(LocalCluster):
 
 
 def as_options(files):
-    return ['--%s=%s' % option for option in files.items()]
+    return ['--%s=%s' % (name.replace('_', '-'), path) for name, path in files.items()]
 
 
 class Cluster(WatchedCluster):
@@ -353,8 +364,17 @@ class NEO(Peer):
     name = 'NEO'
     masters = 1
     storages, replicas = 1, 0
-    databases = cluster = tls = None
+    databases = cluster = None
     knows_no_check = True
+
+    @property
+    def tls(self):
+        return {'secret_file': str(self.credentials.secret)} if self.is_encrypted else {}
+
+    @property
+    def access(self):
+        """The options that a command needs beside the address."""
+        return ['-c', 'bench', *as_options(self.tls)]
 
     def start(self):
         cluster = self.cluster = Cluster(
@@ -382,7 +402,7 @@ class NEO(Peer):
         command = [sys.executable, str(self.root / 'neomigrate')]
         client = self._client(*command, '-s', path, '-d', self.address, '-c', 'bench',
                               *(['--no-check'] if self.knows_no_check else []),
-                              *as_options(self.tls or {}))
+                              *as_options(self.tls))
         client.communicate()
         if client.returncode:
             raise BenchError('neomigrate failed:\n%s' % client.errors())
@@ -395,15 +415,9 @@ class NEONotAhead(NEO):
 
 
 class NEOTLS(NEO):
-    """All connections have TLS; see work.py for those of its clients."""
 
     name = 'NEO, TLS'
-
-    def start(self):
-        folder = Path(self.dir) / 'certificates'
-        make_certificates(folder, [NODE, OPERATOR])        # which former checkouts know too
-        self.tls = files(folder, NODE)
-        super().start()
+    is_encrypted = True
 
 
 class NEO2(NEO):
@@ -441,8 +455,11 @@ class ZEO(Peer):
     """A ZEO server with a FileStorage, which calls fsync for each transaction."""
 
     name = 'ZEO'
+    port = None
 
     def start(self):
+        if not find_spec('uvloop'):
+            raise BenchError('ZEO would be slower without uvloop: pip install uvloop')
         self.port = Port(self.host)
         self.address = str(self.port)
         self.run('server', sys.executable, '-m', 'ZEO.runzeo', '-a', self.address,
@@ -452,14 +469,17 @@ class ZEO(Peer):
 
     def _configuration(self):
         path = os.path.join(self.dir, 'zeo.conf')
+        tls = self.credentials.zeo_section() if self.is_encrypted else ''
         with open(path, 'w') as file:
-            file.write('<zeo>\n  address %s\n</zeo>\n<filestorage>\n  path %s/Data.fs\n'
-                       '  blob-dir %s/blobs\n</filestorage>\n' % (self.address, self.dir, self.dir))
+            file.write('<zeo>\n  address %s\n%s</zeo>\n<filestorage>\n  path %s/Data.fs\n'
+                       '  blob-dir %s/blobs\n</filestorage>\n'
+                       % (self.address, tls, self.dir, self.dir))
         return path
 
     def stop(self):
         super().stop()
-        self.port.close()
+        if self.port is not None:
+            self.port.close()
 
 
 class Server(MariaDB):
@@ -518,16 +538,22 @@ class RelStorageMySQL(Peer):
 
 
 class RelStoragePostgreSQL(Peer):
-    """`address` is the directory of the server's socket, or its host if that is another one."""
+    """`address` is the directory of the server's socket, or HOST:PORT with TLS or a network."""
 
     name = 'RelStorage, PostgreSQL'
-    server = None
+    server = port = None
 
     def start(self):
         directory = os.path.join(self.dir, 'postgresql')
-        host = '' if self.host == LOOPBACK else self.host
-        self.address, self.server = host or directory, PostgreSQL(directory, host)
-        self.server.start()
+        if self.host == LOOPBACK and not self.is_encrypted:
+            self.address = directory
+            self.server = PostgreSQL(directory)
+        else:
+            self.port = Port(self.host)
+            self.address = str(self.port)
+            self.server = PostgreSQL(directory, self.host, self.port.number)
+        tls = self.credentials.postgresql_options(Path(directory)) if self.is_encrypted else []
+        self.server.start(*tls)
 
     def processes(self):
         return [self.server]
@@ -536,6 +562,8 @@ class RelStoragePostgreSQL(Peer):
         self.kill_clients()
         if self.server is not None:
             self.server.stop()
+        if self.port is not None:
+            self.port.close()
         super().stop()
 
 

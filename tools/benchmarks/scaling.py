@@ -82,6 +82,7 @@ ROWS = {
     'pages': compared(LOADS),
     'consecutive': compared(CONSECUTIVE),
     'random': compared(WORKLOADS['misses']),
+    'random8': compared(WORKLOADS['misses8']),
     'commit': compared(WORKLOADS['commit']),
     'commit100': compared(WORKLOADS['commit100']),
     'concurrent': compared(WORKLOADS['concurrent']),

@@ -1,35 +1,43 @@
-"""A neoserver as a peer: one storage, with its continuous backup on the same disk."""
+"""NEO as the manual installs it: one neoserver or three, with the backup on the same disk."""
 import os
+import re
 import shutil
 import sys
-from contextlib import closing
+from functools import partial
 from pathlib import Path
 from random import SystemRandom
 
-from ZODB.utils import z64
+from .peers import COMPLETE_WITHIN, LOOPBACK, NEO, STARTED_WITHIN, STOPPED_WITHIN, BenchError
 
-from .peers import COMPLETE_WITHIN, NEO, STARTED_WITHIN, STOPPED_WITHIN, BenchError
-
-from neo.client.Storage import Storage
 from neo.local.ports import Port
 from neo.local.process import poll
+
+SERVING = re.compile(r'S\d+ INFO serving')
 
 
 class NEOServer(NEO):
 
     name = 'NEO, server'
+    machines = 1
 
     def start(self) -> None:
-        # Its nodes also need the neighbouring ports, so it gets an address of its own.
-        self.host = '127.%d.%d.%d' % tuple(SystemRandom().sample(range(2, 250), 3))
-        self._port = Port(self.host)
-        self.address = str(self._port)
-        self._volume = Path(self.dir, 'volume')
+        self._ports = [Port(self._new_host()) for _ in range(self.machines)]
+        self.address = ' '.join(map(str, self._ports))
+        self._volume = self._volume_of(0)
         self.backup = Path(self.dir, 'backup')
         self.backup.mkdir()
         self.neoctl = [sys.executable, str(self.root / 'neoctl'),
                        '-f', str(self._volume / 'neoserver.conf')]
         self._serve()
+
+    def _new_host(self) -> str:
+        if self.host != LOOPBACK:       # on the benchmark's own network
+            return self.host
+        # Its nodes also need the neighbouring ports, so it gets an address of its own.
+        return '127.%d.%d.%d' % tuple(SystemRandom().sample(range(2, 250), 3))
+
+    def _volume_of(self, number: int) -> Path:
+        return Path(self.dir, 'volume%d' % number)
 
     @property
     def environment(self) -> dict[str, str]:
@@ -44,7 +52,8 @@ class NEOServer(NEO):
 
     def stop(self) -> None:
         super().stop()
-        self._port.close()
+        for port in self._ports:
+            port.close()
 
     def replace_volume(self) -> None:
         """Start again with an empty one, as if the loss had been long ago."""
@@ -77,18 +86,36 @@ class NEOServer(NEO):
             raise BenchError('the neoserver does not watch its backup')
 
     def wait_for_backup(self) -> None:
-        with closing(Storage(self.address, 'bench', read_only=True)) as storage:
-            last = storage.lastTransaction()
-        if last == z64:
+        last = int(self.ask('last_tid'), 16)
+        if not last:
             return
-        name = '*-%s.neobackup' % last.hex()
+        name = '*-%016x.neobackup' % last
         if not poll(lambda: any(self.backup.rglob(name)), COMPLETE_WITHIN):
             raise BenchError('the backup of the neoserver does not catch up')
 
     def _serve(self) -> None:
-        self.run('server', sys.executable, self.root / 'neoserver', '--dir', self._volume,
-                 '--cluster', 'bench', '--bind', self.address, '--http', self.host,
-                 *self.backup_options(), env=os.environ | self.environment)
-        log = Path(self.dir, 'server.log')
-        if not poll(lambda: 'S1 INFO serving' in log.read_text(), STARTED_WITHIN):
-            raise BenchError('the neoserver does not start:\n' + log.read_text()[-2000:])
+        for number in range(self.machines):
+            self._start_server(number)
+        for number in range(self.machines):
+            log = Path(self.dir, 'server%d.log' % number)
+            if not poll(partial(_is_serving, log), STARTED_WITHIN):
+                raise BenchError('the neoserver does not start:\n' + log.read_text()[-2000:])
+
+    def _start_server(self, number: int) -> None:
+        port = self._ports[number]
+        options = ['--dir', self._volume_of(number), '--bind', str(port), '--http', port.host]
+        if self.machines > 1:
+            options += ['--masters', self.address]
+        self.run('server%d' % number, sys.executable, self.root / 'neoserver', *options,
+                 *self.access, *self.backup_options(), env=os.environ | self.environment)
+
+
+def _is_serving(log: Path) -> bool:
+    return bool(SERVING.search(log.read_text()))
+
+
+class ThreeServers(NEOServer):
+    """They keep three copies, and two with NEO 2.9."""
+
+    name = 'NEO, three servers'
+    machines = 3

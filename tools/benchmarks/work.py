@@ -37,6 +37,7 @@ from ZODB.utils import p64, u64
 
 from benchmarks import restore_work, scaling_work, site_work
 from benchmarks.content.stopwatch import Stopwatch
+from benchmarks.credentials import Credentials
 
 SIZE = 1024             # of each object
 PAGES = 3
@@ -59,34 +60,33 @@ class Small(Persistent):
         self.numbers = list(range(20))
 
 
-def open_storage(peer, address, **options):
+def open_storage(peer, contact, **options):
+    """Each transaction sees all earlier commits, with every peer: RelStorage always polls."""
+    address, _, directory = contact.partition('#')
+    credentials = Credentials(Path(directory)) if directory else None
     if peer.startswith('NEO'):
         if 'not ahead' in peer:
             options['read_ahead'] = False
-        options.setdefault('server_sync', False)        # as in ZEO, and in every measured release
         from neo.client.Storage import Storage
-        if peer.startswith('NEO, TLS'):
-            options.update(certificates())
-        return Storage(master_nodes=address, name='bench', **options)
+        if credentials:
+            options['secret_file'] = credentials.client_secret
+        return Storage(master_nodes=address, name='bench', server_sync=True, **options)
     if peer == 'FileStorage':
         return FileStorage(address, **options)
-    if peer == 'ZEO':
+    if peer.startswith('ZEO'):
+        import uvloop  # noqa: F401     ZEO would silently do without it
         from ZEO.ClientStorage import ClientStorage
+        if credentials:
+            options['ssl'] = credentials.client_context()
         host, port = address.split(':')
-        return ClientStorage((host, int(port)), **options)
+        return ClientStorage((host, int(port)), server_sync=True, **options)
     from relstorage.options import Options
     from relstorage.storage import RelStorage
     options = Options(keep_history=True, shared_blob_dir=False, **options)
-    return RelStorage(relstorage_adapter(peer, address, options), options=options)
+    return RelStorage(relstorage_adapter(peer, address, credentials, options), options=options)
 
 
-def certificates():
-    """The files for that, in the folder of the peer, where this process runs."""
-    from neo.scripts.neosimple import OPERATOR, files
-    return files(Path('certificates').resolve(), OPERATOR)
-
-
-def relstorage_adapter(peer, address, options):
+def relstorage_adapter(peer, address, credentials, options):
     if peer.endswith('SQLite'):
         from relstorage.adapters.sqlite.adapter import Sqlite3Adapter
         return Sqlite3Adapter(address, pragmas={}, options=options)
@@ -99,7 +99,11 @@ def relstorage_adapter(peer, address, options):
             r'REFERENCES \S+,', ',', schema.CREATE_OBJECT_STATE_TMPL)
         return adapter
     from relstorage.adapters.postgresql import PostgreSQLAdapter
-    return PostgreSQLAdapter("dbname='bench' user='bench' host='%s'" % address, options)
+    host, _, port = address.partition(':')
+    dsn = "dbname='bench' user='bench' host='%s' port='%s'" % (host, port)
+    if credentials:
+        dsn += " sslmode='verify-ca' sslrootcert='%s'" % credentials.ca
+    return PostgreSQLAdapter(dsn, options)
 
 
 def saved(path):
@@ -143,10 +147,12 @@ class Work:
         return items
 
     def commit(self, items):
-        """Seconds that a commit of new data in all these takes."""
-        for item in items:
-            item.data = os.urandom(SIZE)
+        """Seconds that a transaction with new data in all these takes, from its `begin()`."""
+        changes = [(item, os.urandom(SIZE)) for item in items]
         start = time.perf_counter()
+        self.manager.begin()
+        for item, data in changes:
+            item.data = data
         self.manager.commit()
         return time.perf_counter() - start
 

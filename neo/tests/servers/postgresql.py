@@ -76,7 +76,7 @@ class PostgreSQL:
         if not self._runs(client, '-h', self.directory, '-U', 'bench', *options):
             raise ClusterError('%s failed:\n%s' % (client, self.said()))
 
-    def start(self) -> None:
+    def start(self, *options: str) -> None:
         data = os.path.join(self.directory, 'data')
         if not self._runs('initdb', '-D', data, '-A', 'trust', '-U', 'bench', '-E', 'UTF8',
                           '--no-sync'):
@@ -87,7 +87,7 @@ class PostgreSQL:
         # The same cache size as MariaDB; all other settings are defaults.
         self._server = self._start('postgres', '-D', data, '-k', self.directory,
                                    '-c', 'listen_addresses=' + self._host,
-                                   '-c', 'shared_buffers=512MB')
+                                   '-c', 'shared_buffers=512MB', *options)
         if not poll(lambda: self._server.poll() is not None or self._runs(
                 'createdb', '-h', self.directory, '-U', 'bench', 'bench'), STARTED_WITHIN) \
                 or self._server.poll() is not None:

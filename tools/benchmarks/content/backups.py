@@ -90,7 +90,7 @@ def with_repozo(peer: Any, source: Path, backup: Path) -> tuple[list[float], str
 def import_once(peer: Any, source: Path) -> None:
     if next(peer.turns['backup']) == 0:
         run(sys.executable, peer.root / 'neomigrate', '--no-check', '-s', source / 'Data.fs',
-            '-b', source / 'blobs', '-d', peer.address, '-c', 'bench')
+            '-b', source / 'blobs', '-d', peer.address, *peer.access)
 
 
 def with_neobackup(peer: Any, source: Path, backup: Path) -> tuple[list[float], str]:

@@ -14,7 +14,8 @@ VENV = Path(os.environ.get('NEO_PLONE_VENV') or ROOT / '.venv-plone').absolute()
 PYTHON = VENV / 'bin' / 'python'
 INSTALLED = VENV / '.installed'
 # One of its parts asks for an alpha release, which makes pip take the newest of these.
-PACKAGES = 'Plone', 'Zope[wsgi]', 'plone.app.layout<7a0', 'ZEO', 'RelStorage', 'psycopg2-binary'
+PACKAGES = ('Plone', 'Zope[wsgi]', 'plone.app.layout<7a0', 'ZEO', 'uvloop', 'RelStorage',
+            'psycopg2-binary')
 
 
 def install() -> None:

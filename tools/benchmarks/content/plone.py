@@ -78,7 +78,7 @@ class Zope:
     def ask(self, peer: Any, work: str, argument: str = '', *numbers: int) -> Any:
         """Return the result of a work that has no measured parts."""
         worker = self.warm_up()
-        worker.begin(work, peer.root, peer.name, peer.address, argument, *numbers)
+        worker.begin(work, peer.root, peer.name, peer.contact, argument, *numbers)
         result = worker.hear()
         worker.answer()
         return result
@@ -102,7 +102,7 @@ class Zope:
             shutil.copytree(site, peer.dir, dirs_exist_ok=True)
         seed, samples = '%s-%d' % (work, next(peer.turns[work])), []
         peer.clients.append(worker.client)      # so that it is killed if it fails or is too slow
-        worker.begin(work, peer.root, peer.name, peer.address, seed, *numbers)
+        worker.begin(work, peer.root, peer.name, peer.contact, seed, *numbers)
         while worker.hear():
             with Meter(peer) as meter:
                 worker.say()

@@ -66,18 +66,15 @@ class Database(NamedTuple):
     address: str
 
     @contextmanager
-    def client(self, server_sync: bool = False) -> Iterator[None]:
+    def client(self) -> Iterator[None]:
         """Serve requests through a new client, whose caches and blob directory are empty."""
         os.environ['NEO_BENCH_ROOT'] = self.checkout
         from ..work import open_storage
         import neo
         assert Path(neo.__file__).parents[1] == Path(self.checkout), neo.__file__
-        options = {}
-        if server_sync and not self.peer.startswith('RelStorage'):      # which always polls
-            options['server_sync'] = True
         with tempfile.TemporaryDirectory(dir='.') as blobs:
             storage = (open_site(Path(self.address).parent) if self.peer == 'FileStorage'
-                       else open_storage(self.peer, self.address, blob_dir=blobs, **options))
+                       else open_storage(self.peer, self.address, blob_dir=blobs))
             with serving(storage):
                 yield
 
@@ -174,7 +171,7 @@ def serve(database: Database, listener: socket.socket, log: Path) -> None:
                         format='%(asctime)s %(levelname)s %(threadName)s %(name)s: %(message)s')
     os.chdir(log.parent)
     ZODB.DB.klass = Connection
-    with database.client(server_sync=True):
+    with database.client():
         server.serve(listener)
 
 
@@ -196,7 +193,7 @@ def stop_zopes() -> None:
 
 def import_batches(database: Database, seed: str, count: int) -> None:
     from ..editors import scripts       # only once Zope is configured
-    with database.client(server_sync=True):
+    with database.client():
         print(json.dumps(scripts.import_batches(seed, count)), flush=True)
 
 

@@ -91,7 +91,7 @@ def run_row(name: str, kind: Kind, shared: Shared) -> Figures:
     row = scaling.ROWS[name]
     if row.prepare:
         row.prepare()
-    length = BACKED_UP_LENGTH if issubclass(kind, NEOServer) and name in WRITING else 1
+    length = BACKED_UP_LENGTH if name in WRITING else 1
     values = shared.servers.round(row.workload, kind, lambda count: count * length // scaling.PART,
                                   row.limit)
     return {title: value for (title, _), value in zip(row.workload.figures, values, strict=True)}

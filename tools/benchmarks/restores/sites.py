@@ -83,7 +83,7 @@ class NEOSite:
         # The site's own backup grows with each round.
         self._first_backup = Path(peer.dir, 'first')
         seconds = run(sys.executable, peer.root / 'neobackup', self._first_backup,
-                      '-m', peer.address, '-c', 'bench')
+                      '-m', peer.address, *peer.access)
         self.backup = Backup(seconds, size_of(self._first_backup))
 
     def go_back_and_undo(self) -> tuple[Stop, Stop]:
@@ -147,7 +147,7 @@ class NEOSite:
 
     def _restore_into(self, empty: NEOServer) -> float:
         seconds = run(sys.executable, empty.root / 'neobackup', self._first_backup, '--restore',
-                      '-m', empty.address, '-c', 'bench')
+                      '-m', empty.address, *empty.access)
         check_state(empty, self._source.state)
         return seconds
 
