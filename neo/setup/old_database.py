@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 NAME = 'old-database.json'
-# "Return to ZEO" in docs/replace-zeo.md creates a file with this suffix before it exports.
+# "Return to ZEO" in docs/way-back.md creates a file with this suffix before it exports.
 RETURNED = '.returned'
 HEADER = struct.Struct('>QQc')          # of a transaction: its tid, length and status
 LENGTH = struct.Struct('>Q')            # repeated at its end

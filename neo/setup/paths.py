@@ -24,7 +24,7 @@ USED_BACKUP = 'used-backup'     # only in the site's directory: the place that w
 # These are only in ETC.
 MONITOR_CONF = 'monitor.conf'
 MONITOR_SECRET = 'monitor.secret'
-IF_LOST = 'If it is lost, see "If neo-cluster is lost or stolen" in docs/emergencies.md'
+IF_LOST = 'If it is lost, see "If neo-cluster is lost or stolen" in docs/security.md'
 
 # The systemd unit hides these directories, or makes them read-only.
 HIDDEN = '/home', '/root', '/tmp', '/var/tmp', '/run'

@@ -35,9 +35,9 @@ def test_a_page_opens_with_its_command(name: str) -> None:
 
 
 @pytest.mark.parametrize('page', sorted(path.stem for path in DOCS.glob('*.md')
-                                        if path.stem not in ('README', 'replace-zeo')))
+                                        if path.stem not in ('README', 'replace-zeo', 'way-back')))
 def test_a_destructive_block_stops_at_a_failure(page: str) -> None:
-    """The rehearsal pastes the blocks of replace-zeo.md."""
+    """The rehearsal pastes the blocks of replace-zeo.md and way-back.md."""
     manual = Manual(lambda name: (DOCS.parent / name).read_text())
     for heading in manual.sections(page):
         for script in manual.scripts(page, heading):

@@ -72,7 +72,7 @@ def test_the_pages_and_sections_that_the_source_names_exist() -> None:
 def test_the_sections_that_the_rehearsal_reads_exist() -> None:
     """The rehearsal would notice too, but it takes long and needs root."""
     manual = Manual(lambda name: (DOCS.parent / name).read_text())
-    source = ''.join(path.read_text() for path in Path(__file__).parent.glob('rehearsal/*.py'))
+    source = ''.join(path.read_text() for path in Path(__file__).parent.glob('rehearsal/**/*.py'))
     found = REHEARSED.findall(source)
     assert len(found) > 20
     for page, heading, block, command in found:

@@ -12,7 +12,7 @@ from ...platforms import IS_LINUX, NEEDS_LINUX
 
 NO_CERTIFICATES = ('a site now has secrets, which do not expire. For an installation of NEO 2.9,'
                    ' see "Keep the daemons of an installation" in the file UPGRADE')
-NO_RECOVERY = 'see "If neo-cluster is lost or stolen" in docs/emergencies.md'
+NO_RECOVERY = 'see "If neo-cluster is lost or stolen" in docs/security.md'
 NO_ANCESTRY = 'an old copy of the directory needs no option. -n shows what it would change'
 
 

@@ -85,7 +85,7 @@ COPIED = ('note: an earlier run has copied and verified the data. History that a
           ' since then is not copied again')
 IN_USE = ('the move was finished earlier, and the cluster has later commits, which %s lacks. Do not'
           ' empty the cluster if Zope has run on it: follow "Zope is back on ZEO" in'
-          ' docs/emergencies.md')
+          ' docs/way-back.md')
 OTHER_SITE = ('the cluster %s holds %s, so it cannot take %s. Nothing was copied. For a second site'
               ' on this machine, create a directory BACKUP, run `neoserver --dir DIR -c second'
               ' --bind 127.0.0.1:10100 --backup BACKUP` as a service, and follow docs/migration.md')

@@ -124,6 +124,6 @@ def _slip_in_variables(operator: Operator) -> None:
 def _lose_the_directory(operator: Operator) -> None:
     operator.type('rm -r neo-cluster', 'neoctl init db1 db2 db3 --backup /srv/backup --dir new')
     operator.refuses('neoctl deploy --dir new', 'the bundle has none of the secrets')
-    operator.lab.follow(operator.admin, 'emergencies', 'If neo-cluster is lost or stolen',
+    operator.lab.follow(operator.admin, 'security', 'If neo-cluster is lost or stolen',
                         replace={'sh -c': 'ssh db1'})
     operator.changes_nothing('neoctl deploy', 'db3: this machine is up to date')

@@ -11,9 +11,9 @@ from .mishaps import expect
 from .steps import HOSTS, Site
 from .traffic import Traffic
 
-MOVE, RETURN = ('replace-zeo', 'Move the site'), ('replace-zeo', 'Return to ZEO')
+MOVE, RETURN = ('replace-zeo', 'Move the site'), ('way-back', 'Return to ZEO')
 AFTER = 'replace-zeo', 'After the move'
-BACK_ON_ZEO = 'emergencies', 'Zope is back on ZEO'
+BACK_ON_ZEO = 'way-back', 'Zope is back on ZEO'
 DATA_FS = '/srv/plone/var/filestorage/Data.fs'
 CHECK = 'neoctl -f /etc/neo/monitor.conf print summary --check'
 CONFIGURATION = '/srv/plone/buildout.cfg'

@@ -123,7 +123,7 @@ def test_the_command_of_the_manual() -> None:
             self.send_response(200 if len(received) == 1 else 403)
             self.end_headers()
     manual = Manual(lambda name: (DOCS.parent / name).read_text())
-    block = yaml.safe_load(manual.listing('alerts', 'Send alerts to a chat or pager', 'yaml'))
+    block = yaml.safe_load(manual.listing('monitoring', 'Send alerts to a chat or pager', 'yaml'))
     command = Template(block['environment']['NEO_ALERT_COMMAND']).substitute()  # as Docker does
     assert 'https://chat.example.com/' in command
     with HTTPServer(('127.0.0.1', 0), Chat) as chat:

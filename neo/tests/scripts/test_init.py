@@ -226,10 +226,10 @@ def test_the_previous_release_is_left_alone(run: Run) -> None:
 
 @pytest.mark.parametrize('command, replacement', [
     ('init --renew', 'secrets, which do not expire'),
-    ('init --recover lost db1', 'docs/emergencies.md'),
+    ('init --recover lost db1', 'docs/security.md'),
     ('init --other-site lyon', 'docs/second-site.md'),
     ('init --add db4 --master', 'every server has a master'),
-    ('deploy --withdraw-ca -y', 'docs/emergencies.md'),
+    ('deploy --withdraw-ca -y', 'docs/security.md'),
     ('deploy --old-copy', 'needs no option'),
     ('restore --dir neo-cluster', 'on one of the servers')])
 def test_a_removed_option_says_what_replaces_it(run: Run, command: str, replacement: str) -> None:

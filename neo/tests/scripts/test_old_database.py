@@ -74,7 +74,7 @@ def test_the_guide_ends_the_warning_without_losing_the_file(tmp_path: Path) -> N
     old = old_database.OldDatabase(str(path), 4, 1)
     assert old.has_new_commits()
     manual = Manual(lambda name: (DOCS.parent / name).read_text())
-    script = manual.scripts('emergencies', 'Zope is back on ZEO')[-1]
+    script = manual.scripts('way-back', 'Zope is back on ZEO')[-1]
     for _ in range(2):
         subprocess.run(script.replace('/srv/plone/var/filestorage/', ''), shell=True, check=True,
                        cwd=tmp_path)

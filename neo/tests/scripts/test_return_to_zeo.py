@@ -31,7 +31,7 @@ def write_conf(tmp_path: Path, cluster: Cluster) -> Path:
 
 def export_twice(tmp_path: Path, blobs: str) -> None:
     manual = Manual(lambda name: (DOCS.parent / name).read_text())
-    script = manual.scripts('replace-zeo', 'Return to ZEO')[0]
+    script = manual.scripts('way-back', 'Return to ZEO')[0]
     for old, new in {
             '/srv/plone/var/filestorage': str(tmp_path), '/root/neo-cluster': str(tmp_path),
             '/srv/plone/var/blobstorage': blobs,
@@ -96,7 +96,7 @@ def test_a_site_without_blobs_names_a_new_directory(tmp_path: Path) -> None:
 def run_without_export(tmp_path: Path, blobs: str, chown: str = 'chown') -> str:
     """Run the block's own operations on files, and return its output."""
     manual = Manual(lambda name: (DOCS.parent / name).read_text())
-    script = manual.scripts('replace-zeo', 'Return to ZEO')[0]
+    script = manual.scripts('way-back', 'Return to ZEO')[0]
     for old, new in {'/srv/plone/var/filestorage': str(tmp_path), 'neomigrate': ':',
                      '/srv/plone/var/blobstorage': blobs, 'supervisorctl': ':', 'chown': chown,
                      'plone:': 'nobody'}.items():

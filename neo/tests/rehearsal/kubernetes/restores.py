@@ -12,7 +12,7 @@ from .site import PAGE, PODS, Site
 
 LAST_NIGHT = 'Go back to last night'
 LOSS = 'Restore after losing the volumes'
-SURVIVOR = 'emergencies', 'Two of three volumes are lost'
+SURVIVOR = 'operations', 'Two of three volumes are lost'
 IN_DOCKER, IN_POD = 'docker exec -it NEO', 'kubectl exec -it neo-0 --'
 LAST_MINUTE = 65.0      # seconds: the backup's interval, and the time that it takes to upload
 SURVIVING = ['python3', '-c', Path(__file__).with_name('survivor.py').read_text()]

@@ -8,8 +8,8 @@ from .node import MOUNT_BACKUP, RECORD_EVENTS
 from .site import Site
 
 ALERTS = 'alerts'
-CHAT = 'Send alerts to a chat or pager'
-STATUS_PAGE = 'Open the status page'
+CHAT = 'monitoring', 'Send alerts to a chat or pager'
+STATUS_PAGE = 'monitoring', 'Read the status page'
 EXAMPLE_URL = 'https://chat.example.com/neo'
 
 
@@ -19,7 +19,7 @@ def set_up_alerts(site: Site, traffic: Traffic) -> None:
     internet = site.swarm.internet
     test = 'docker exec NEO neoctl test-alert'
     expect([test] in manual.blocks(ALERTS, next(iter(manual.sections(ALERTS)))), 'it has changed')
-    line, = [line.strip() for line in manual.listing(ALERTS, CHAT, 'yaml').splitlines()
+    line, = [line.strip() for line in manual.listing(*CHAT, 'yaml').splitlines()
              if 'NEO_ALERT_COMMAND' in line]
 
     site.neo['environment'].update(yaml.safe_load(line.replace(EXAMPLE_URL, internet.http_url)))
@@ -38,9 +38,9 @@ def set_up_alerts(site: Site, traffic: Traffic) -> None:
 
 def open_status_page(site: Site, traffic: Traffic) -> None:
     manual = site.lab.manual
-    addresses = site.type(*manual.block(ALERTS, STATUS_PAGE)).split()
+    addresses = site.type(*manual.block(*STATUS_PAGE)).split()
     address, = [address for address in addresses if not address.startswith('10.')]
-    tunnel, = manual.block(ALERTS, STATUS_PAGE, 1)
+    tunnel, = manual.block(*STATUS_PAGE, 1)
     tunnel = tunnel.replace('ADDRESS', address).replace('HOST', site.machine.name)
     page = site.lab.type(site.lab.machines['internet'], [
         tunnel + ' -f sleep 5 && curl --fail --silent http://127.0.0.1:9998/ | grep -c RUNNING'])

@@ -9,7 +9,8 @@ from ..mishaps import expect
 from ..traffic import Traffic
 from .site import IMAGE, PAGE, SERVER, Site
 
-MOVE, AFTER, RETURN = 'Move the site', 'After the move', 'Return to RelStorage'
+MOVE, AFTER = 'Move the site', 'After the move'
+RETURN = 'way-back', 'Return to RelStorage'
 HISTORY = 'Keep or limit the history'
 COMPLETE, TOO_EARLY = 'has all', 'Do not switch yet'
 
@@ -102,7 +103,7 @@ def _switch_too_early(site: Site) -> None:
 
 
 def return_to_relstorage(site: Site, traffic: Traffic) -> None:
-    create, export = site.lab.manual.block(PAGE, RETURN)
+    create, export = site.lab.manual.block(*RETURN)
     environment = site.backend['environment']
     site.file['services']['db'] = site.versions()[0]['services']['db']
     site.deploy()
@@ -111,7 +112,7 @@ def return_to_relstorage(site: Site, traffic: Traffic) -> None:
     expect(TOO_EARLY in site.type(export + ' || true'), 'neomigrate overlooks the editor')
     traffic.check()
     with site.read_only(traffic):
-        environment.update(yaml.safe_load(site.lab.manual.quoted(PAGE, RETURN, 'NEO_READ_ONLY:')))
+        environment.update(yaml.safe_load(site.lab.manual.quoted(*RETURN, 'NEO_READ_ONLY:')))
         site.deploy()
         expect(COMPLETE in site.type(export), 'the export is not complete')
         setting = next(word for word in shlex.split(export) if word.startswith('RELSTORAGE_DSN='))

@@ -7,7 +7,7 @@ from .site import MACHINES, PAGE, Site
 
 LAST_NIGHT = 'Go back to last night'
 LOSS = 'Restore after losing two or all volumes'
-SURVIVOR = 'emergencies', 'Two of three volumes are lost'
+SURVIVOR = 'operations', 'Two of three volumes are lost'
 LAST_MINUTE = 65.0      # seconds: the backup's interval, and the time that it takes to upload
 
 
