@@ -307,9 +307,7 @@ class Driver:
             frame = encode(effect.packet, effect.request_id, connection.decoder.version)
         except TooLarge:
             return False                # `_send` says so
-        connection.send(frame)
-        connection.flush()
-        if connection.queued:
+        if not connection.send_now(frame):
             self._added += len(frame)
             self._unflushed[connection.number] = connection
         return True

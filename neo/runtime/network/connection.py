@@ -237,8 +237,10 @@ class Connection(Stream):
         if not self.queued:
             try:
                 sent = self.socket.send(frame, NO_SIGNAL)
+            except (BlockingIOError, InterruptedError):
+                pass
             except OSError:
-                pass                    # the next `flush` finds out why
+                self._break()           # a signal handler may have raised it after the frame left
         if sent < len(frame):
             Stream.send(self, memoryview(frame)[sent:])
         return not self.queued

@@ -18,7 +18,8 @@ GREETING = len(HELLO) + NONCE
 
 
 class Session:
-    """Exchanges the greetings, and then passes everything to the session that they have chosen.
+    """Exchanges the greetings, and then passes everything to the session that they have `chosen`.
+    A connection uses that one directly once the peer has a role, which saves calls.
 
     `role` is what a caller claims, and None for a listener.  A listener that also accepts
     certificates gives a function that returns the session for them.
@@ -34,36 +35,36 @@ class Session:
         self._early: list[bytes] = []           # queued until a session is chosen
         self._received = b''
         self._fault: str | None = None
-        self._chosen: tls.Session | handshake_2_9.Session | None = None
+        self.chosen: tls.Session | handshake_2_9.Session | None = None
 
     @property
     def seals(self) -> bool:
-        return self._chosen is not None and self._chosen.seals
+        return self.chosen is not None and self.chosen.seals
 
     @property
     def is_encrypted(self) -> bool:
-        return self._chosen is not None and self._chosen.is_encrypted
+        return self.chosen is not None and self.chosen.is_encrypted
 
     @property
     def fault(self) -> str | None:
-        return self._fault if self._chosen is None else self._chosen.fault
+        return self._fault if self.chosen is None else self.chosen.fault
 
     @property
     def role(self) -> str | None:
-        return None if self._chosen is None else self._chosen.role
+        return None if self.chosen is None else self.chosen.role
 
     @property
     def certificate(self) -> Certificate | None:
-        return None if self._chosen is None else self._chosen.certificate
+        return None if self.chosen is None else self.chosen.certificate
 
     @property
     def certificate_id(self) -> bytes | None:
-        return None if self._chosen is None else self._chosen.certificate_id
+        return None if self.chosen is None else self.chosen.certificate_id
 
     def seal(self, data: Any) -> bytes:
         """Return the bytes to send for this data, possibly none yet."""
-        if self._chosen is not None:
-            return self._chosen.seal(data)
+        if self.chosen is not None:
+            return self.chosen.seal(data)
         self._early.append(data)
         if self._claimed is None:
             return b''                  # a caller with a certificate expects no greeting
@@ -71,8 +72,8 @@ class Session:
 
     def open(self, data: Any) -> tuple[bytes, bytes]:
         """Return `(received data, bytes to send in response)`."""
-        if self._chosen is not None:
-            return self._chosen.open(data)
+        if self.chosen is not None:
+            return self.chosen.open(data)
         if self._fault is not None:
             return b'', b''
         self._received += data
@@ -103,7 +104,7 @@ class Session:
 
     def _continue_with(self, session: tls.Session | handshake_2_9.Session,
                        received: bytes) -> tuple[bytes, bytes]:
-        self._chosen = session
+        self.chosen = session
         first = session.seal(b''.join(self._early))
         self._early = []
         self._received = b''

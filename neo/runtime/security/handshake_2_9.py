@@ -21,6 +21,7 @@ class Session:
 
     seals = False               # sealing is free
     is_encrypted = False
+    chosen = None
     certificate = None
     certificate_id = None
 

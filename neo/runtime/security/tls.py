@@ -219,6 +219,7 @@ class Session:
     `takes_plain`, it falls back to plaintext if the peer does not use TLS."""
 
     is_encrypted = True                 # once it has a `role`
+    chosen = None                       # see greeting.Session
 
     def __init__(self, context: ssl.SSLContext, host: str | None,
                  takes_plain: bool = False) -> None:
@@ -226,8 +227,10 @@ class Session:
         self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
         self._tls = context.wrap_bio(self._incoming, self._outgoing, server_side=host is None,
                                      server_hostname=host)
-        self._early: list[bytes] | None = []    # queued until the handshake completes
+        self._early: list[bytes] = []           # queued until the handshake completes
         self._heard = False
+        # Whether it encrypts now.  Then `seal` is costly, and can wait until the data can be sent.
+        self.seals = False
         self.role: str | None = None            # the peer's, once its certificate is accepted
         self.certificate: Certificate | None = None     # likewise
         self.certificate_id: bytes | None = None        # likewise
@@ -235,69 +238,84 @@ class Session:
 
     def seal(self, data: Any) -> bytes:
         """Return the bytes to send for this data, possibly none yet."""
-        if self._early is not None:
-            self._early.append(data)
-            if not self._heard:
-                self._shake_hands()
+        if self.fault is not None:
+            return b''
+        if self.seals:
+            try:
+                written = self._tls.write(data)
+                while written < len(data):
+                    written += self._tls.write(memoryview(data)[written:])
+            except ssl.SSLError as error:
+                self.fault = reason(error)
         elif self._plain:
             return bytes(data)
         else:
-            self._write(data)
+            self._early.append(data)
+            if not self._heard:
+                return self._shake_hands()
         return self._outgoing.read()
-
-    @property
-    def seals(self) -> bool:
-        """Return whether `seal` is costly, and can be deferred until the data can be sent."""
-        return self._early is None and not self._plain
 
     def open(self, data: Any) -> tuple[bytes, bytes]:
         """Return `(received data, bytes to send in response)`."""
+        if self.fault is not None:
+            return b'', b''
+        if not self.seals:
+            return self._open_early(data)
+        incoming = self._incoming
+        incoming.write(data)
+        parts = []
+        try:
+            # Reading until SSLWantReadError would cost an exception for each message.
+            while incoming.pending:
+                part = self._tls.read(RECORD)       # a whole record
+                if not part:            # every further read would be empty too
+                    self.fault = 'the other side has closed the connection'
+                    break
+                parts.append(part)
+        except ssl.SSLWantReadError:
+            pass                        # the last record is incomplete
+        except ssl.SSLError as error:
+            self.fault = reason(error)
+        return b''.join(parts), self._outgoing.read() if self._outgoing.pending else b''
+
+    def _open_early(self, data: Any) -> tuple[bytes, bytes]:
+        """Do the work of `open` while nothing is encrypted."""
         if not self._heard:
             self._heard = True
             beginning = bytes(data[:len(MAGIC)])
             if beginning == MAGIC and self._takes_plain:
-                early, self._early, self._plain = self._early or [], None, True
-                return bytes(data), b''.join(early)
+                self._plain = True
+                return bytes(data), self._seal_early()
             if beginning in (MAGIC, HELLO):
                 self.fault = ('the other side does not use TLS' if beginning == MAGIC else
                               'the other side uses a secret, but this side uses certificates')
                 return b'', ALERT
         if self._plain:
             return bytes(data), b''
-        if self.fault is None:
-            self._incoming.write(data)
-            if self._early is not None:
-                self._shake_hands()
-        parts = []
-        while self.fault is None and self._early is None:
-            try:
-                part = self._tls.read(RECORD)       # a whole record
-            except ssl.SSLWantReadError:
-                break                   # all is read
-            except ssl.SSLError as error:
-                self.fault = reason(error)
-                break
-            if not part:                # every further read would be empty too
-                self.fault = 'the other side has closed the connection'
-            parts.append(part)
-            if not self._incoming.pending:
-                break                   # the usual case; waiting for the exception would be slower
-        return b''.join(parts), self._outgoing.read() if self._outgoing.pending else b''
+        self._incoming.write(data)
+        reply = self._shake_hands()
+        if not self.seals:
+            return b'', reply
+        opened, more = self.open(b'')   # what has followed the handshake
+        return opened, reply + more
 
-    def _shake_hands(self) -> None:
+    def _shake_hands(self) -> bytes:
+        """Advance the handshake, and return the bytes to send."""
         try:
             self._tls.do_handshake()
         except ssl.SSLWantReadError:
-            return
+            return self._outgoing.read()
         except ssl.SSLError as error:
             self.fault = self._why_failed(error)
-            return
+            return self._outgoing.read()
         self._identify_peer()
-        if self.fault is not None:
-            return
-        early, self._early = self._early or [], None
-        for data in early:
-            self._write(data)
+        self.seals = self.fault is None
+        return self._outgoing.read() + self._seal_early()
+
+    def _seal_early(self) -> bytes:
+        early = b''.join(self._early)
+        self._early = []
+        return self.seal(early)
 
     def _why_failed(self, error: ssl.SSLError) -> str:
         return reason(error)
@@ -310,16 +328,6 @@ class Session:
             self.certificate_id = validity.certificate_id(self._tls.getpeercert(True) or b'')
         except (ValueError, ssl.SSLError) as error:     # its CA may not have parsed it
             self.fault = 'cannot read the other side\'s certificate: %s' % error
-
-    def _write(self, data: Any) -> None:
-        if self.fault is not None:
-            return
-        try:
-            written = self._tls.write(data)
-            while written < len(data):
-                written += self._tls.write(memoryview(data)[written:])
-        except ssl.SSLError as error:
-            self.fault = reason(error)
 
 
 def role_of(certificate: Any) -> str:
@@ -387,7 +395,7 @@ class Secured(Connection):
             super().flush()
 
     def send_now(self, frame: bytes) -> bool:
-        if not self.queued and len(frame) <= PIECE:
+        if not self.queued and len(frame) <= PIECE and self._withheld is None:
             return Connection.send_now(self, self._session.seal(frame))
         self.send(frame)
         return False
@@ -424,7 +432,7 @@ class Secured(Connection):
             for frame in withheld:
                 self.send(frame)
         elif opened and not reply and self._session.fault is None:
-            return super().received(memoryview(opened))
+            return Connection.received(self, memoryview(opened))
         self.decoder.feed(opened)       # `happened` is asked, and what is to be sent goes out
         return None
 
@@ -432,6 +440,7 @@ class Secured(Connection):
         happened, fault = super().happened(now)
         if not self._certified and self._session.role is not None:
             self._certified = True
+            self._session = self._session.chosen or self._session
             certified = Certified(self.number, self._session.role, self._session.certificate,
                                   self._session.certificate_id, not self._session.is_encrypted)
             happened = [(now, certified), *happened]

@@ -110,6 +110,7 @@ class BlockingConnection:
         self.greeting = answer
         self._decoder.trust(limits.MAX_FRAME)
         if session is not None:
+            self._session = session.chosen or session
             self.role = session.role
             self.has_old_handshake = not session.is_encrypted
         if IS_LINUX and not is_shared():        # on macOS, `send` ignores MSG_DONTWAIT
