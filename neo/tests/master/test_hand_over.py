@@ -13,9 +13,9 @@ from .conversation import begin, finish, grant, lock, running, table, write_all
 from .test_masters import IDENTITIES, MEMBERS, SECOND, THIRD, Masters, Store, canvassed
 
 
-def primary() -> tuple[Any, ...]:
+def primary(all_vote: bool = False) -> tuple[Any, ...]:
     """`(talk, storages, M2, M3)`: this one serves, and has a client."""
-    talk = Masters(Store())
+    talk = Masters(Store(), all_vote)
     storages = talk.two_storages()
     others = [talk.fellows[SECOND], talk.fellows[THIRD]]
     everybody = [*storages, *others]

@@ -48,6 +48,18 @@ def test_nothing_is_held_back_with_few_clients() -> None:
     assert [busy.commit()] == tids(busy.reader) == tids(busy.clients[-1])
 
 
+def test_a_few_clients_are_not_woken_while_they_use_server_sync() -> None:
+    busy = Busy(clients=3)
+    busy.writer.say(Sync())
+    committed = [busy.commit() for _ in range(3)]
+    assert tids(busy.reader) == committed[:1]
+    busy.talk.wait(limits.POLLED_DELAY)
+    assert tids(busy.reader) == committed
+
+    committed += [busy.commit() for _ in range(2)]      # without another sync
+    assert tids(busy.reader) == committed
+
+
 @pytest.mark.parametrize('packet, reply', [
     (Sync(), Sync.Answer), (Ping(), Ping.Answer), (Invalidate(1, ()), Error)])
 def test_nothing_overtakes_an_invalidation(packet: Any, reply: type) -> None:

@@ -33,8 +33,9 @@ class Store:
 class Masters(Conversation):
     """The first one of three, which has called both others."""
 
-    def __init__(self, store=None):
+    def __init__(self, store=None, all_vote=False):
         super().__init__(masters=ADDRESSES, store=store)
+        self.all_vote = all_vote        # the others have state files
         self.began = self.now
         self.fellows = {address: self.called(address) for address in list(self.connecting)}
 
@@ -43,7 +44,7 @@ class Masters(Conversation):
         self.parties[party.connection] = party
         self.step(events.Connected(party.connection, address))
         party.reply(Identify, 'M1', 'M2', None, None, 0, 0, 0, 0)
-        party.reply(CompareMasters, party.identity, False, '')
+        party.reply(CompareMasters, party.identity, self.all_vote, '')
         return party
 
     def caller(self, address, term=0):
