@@ -1,1 +1,1 @@
-"""The table "What each operation costs" of docs/architecture.md."""
+"""The table "What each operation costs" of docs/design/costs.md."""

@@ -14,7 +14,6 @@ def checks[Test](operation: str, round_trips: str) -> Callable[[Test], Test]:
 
 
 def documented() -> set[tuple[str, str]]:
-    text = (ROOT / 'docs' / 'architecture.md').read_text()
-    section = text.split('## What each operation costs')[1].split('\n## ')[0]
-    _, *rows = [line[2:].split(' | ') for line in section.splitlines() if line.startswith('| ')]
+    text = (ROOT / 'docs' / 'design' / 'costs.md').read_text()
+    _, *rows = [line[2:].split(' | ') for line in text.splitlines() if line.startswith('| ')]
     return {(cells[0], cells[2]) for cells in rows}

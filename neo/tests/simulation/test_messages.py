@@ -1,4 +1,4 @@
-"""What a commit costs, in messages: docs/architecture.md, "What each operation costs"."""
+"""What a commit costs, in messages: docs/design/costs.md, "What each operation costs"."""
 import subprocess
 import sys
 from pathlib import Path
