@@ -7,7 +7,8 @@ knows of it is of some history, and so is what he knows.
 from ...protocol.types import MAX_TID
 
 LEFT_OUT = ('the cluster was force-started without it, and its database belongs to the previous'
-            ' timeline. To use it again, start it with an empty database')
+            ' timeline. That database may have the only copy of the last commits, so save it. To'
+            ' use the storage again, start it with an empty database')
 
 PACKED = 'the state at %s no longer exists: the history was packed up to %s'
 REFRESHED = b'refresh'          # ends the id of each timeline that a refresh begins

@@ -202,8 +202,8 @@ class Verification:
             node.drop(peer, (
                 'it knows of transaction %s, which the running cluster does not have: a disk was'
                 ' restored from an older copy. Transactions committed since that copy exist only on'
-                ' this storage. To use this storage again, start it with an empty'
-                ' database') % tid_text(lost))
+                ' this storage, so save its database. To use this storage again, start it with an'
+                ' empty database') % tid_text(lost))
             return False
         keep = peer.data.committed or ()
         node.ask(peer, Settle(keep), Obedience())

@@ -3,6 +3,7 @@ written, so that nothing a later process does would write it."""
 import logging
 import mmap
 import os
+import sqlite3
 import subprocess
 import sys
 from collections.abc import Callable
@@ -149,6 +150,12 @@ def fail_each_call(empty: LossyDisk, mode: str, fault: str) -> None:
         ('spilling', 'LOSSY_FAIL'), ('spilling', 'LOSSY_FAIL_WRITE')]]])
 def test_each_failure_is_reported_and_loses_no_commit(mode: str, fault: str) -> None:
     preloaded(fail_each_call, mode, fault)
+
+
+def test_a_failed_write_says_how_to_go_on() -> None:
+    error = sqlite3.OperationalError('disk I/O error')
+    error.sqlite_errorcode = sqlite3.SQLITE_IOERR_FSYNC
+    assert 'start the storage with all its files' in str(sqlite_database.explain(NAME, error))
 
 
 @pytest.mark.release

@@ -84,6 +84,7 @@ def test_who_knows_what_the_only_copy_has_forgotten_is_not_filled(late, complete
     assert other.open == takes_part and talk.node.phase == RUNNING
     assert takes_part or any('knows of transaction 0x0000000000000320' in line
                              for line in talk.logged)
+    assert takes_part or any('so save its database' in line for line in talk.logged)
 
 
 @pytest.mark.parametrize('state', [

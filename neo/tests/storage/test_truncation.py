@@ -134,6 +134,7 @@ def test_only_a_table_with_which_it_was_kept_is_taken():
         CLUSTER_ID, HISTORY, PARTITIONS, table(2, 9)._replace(cuts=(forced,)), []))
     assert refused.error == ErrorCode.ANOTHER_CLUSTER
     assert 'force-started without it' in refused.message
+    assert 'only copy of the last commits, so save it' in refused.message
 
 
 def test_only_a_table_that_knows_its_history_is_taken():

@@ -43,8 +43,9 @@ def explain(path: str, error: BaseException) -> EngineError:
     if is_full(error):
         return EngineError('%s: the disk is full' % path)
     if is_failed_write(error):
-        return EngineError('%s: %s: the disk has failed to write. The kernel log may say why'
-                           % (path, error))
+        return EngineError('%s: %s: the disk has failed to write. The kernel log may say why. No'
+                           ' acknowledged commit is lost: correct the cause, and start the storage'
+                           ' with all its files' % (path, error))
     if code in (sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB):
         return CorruptFile('%s is corrupted: %s' % (path, error))
     if code == sqlite3.SQLITE_CANTOPEN and os.path.exists(path) and not os.access(path, os.R_OK):
