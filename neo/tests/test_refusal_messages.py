@@ -56,7 +56,9 @@ ADVICE = re.compile(r'[:.,] (check|correct|give|make|remove|repeat|restart|run|s
                     r'|upgrade|use) ', re.I)
 # These say it in other words, or in a part that is added to them.
 OTHER_ADVICE = re.compile('has to be restarted|opens by itself|says what to do|is required'
-                          '|the migration into the cluster has not finished')
+                          '|the migration into the cluster has not finished'
+                          '|than the site on the other servers|from the past of the site'
+                          '|the cluster has lost transactions|it has an older term')
 PREFIX = 'applications are refused, because '
 # What a module contains if it refuses applications.
 SIGNS = re.compile(r'applications are refused, because|the application cannot start|def identify\('
