@@ -81,7 +81,7 @@ def restore(lab: Lab) -> None:
         site.finish()
     for host in HOSTS:
         site.on(host, lab.manual.quoted(
-            'operations', 'Remove a machine', 'neoctl uninstall --force'))
+            'operations', 'Stop a cluster', 'neoctl uninstall --force'))
         _expect_uninstalled(site, host)
     lab.machines['db3'].run('ls %s/*' % BACKUP)
 

@@ -109,7 +109,7 @@ def _uninstall(cluster: Cluster) -> None:
     guest = cluster.guest
     guest.type('! neoctl uninstall')
     guest.type(cluster.lab.manual.quoted(
-        'operations', 'Remove a machine', 'neoctl uninstall --force'))
+        'operations', 'Stop a cluster', 'neoctl uninstall --force'))
     for check in ('! pgrep -a -u neo', 'test ! -e /opt/neo',
                   "! find /etc/systemd/system -name 'neo*' | grep .",
                   "! systemctl list-units --all --plain --no-legend 'neo*' | grep .",
