@@ -1,6 +1,5 @@
 """The transactions that sources and targets exchange.  They are compared directly, or by checksum
 to avoid holding many in memory."""
-import struct
 from collections.abc import Iterable
 from hashlib import sha256
 from itertools import zip_longest
@@ -8,12 +7,11 @@ from operator import itemgetter
 from pickle import dumps
 from typing import Any, NamedTuple
 
+from msgpack import packb
 from ZODB.utils import u64
 
 PACKED = 'p'                            # the status of a transaction
 PICKLES = 3                             # the protocol of extensions in ZODB
-_REVISION = struct.Struct('>QqQ')
-NO_DATA, NO_TID = -1, (1 << 64) - 1     # no length, and no tid
 
 
 class Revision(NamedTuple):
@@ -68,12 +66,13 @@ def digest(transactions: Iterable[Past]) -> bytes:
     for past in transactions:
         checksum.update(repr((*past[:5], len(past.revisions))).encode())
         # Of a large transaction, a cluster gives the records by oid, not as they were stored.
-        for oid, data, data_tid in sorted(past.revisions, key=itemgetter(0)):
-            checksum.update(_REVISION.pack(oid, NO_DATA if data is None else len(data),
-                                        NO_TID if data_tid is None else data_tid))
+        revisions = sorted(past.revisions, key=itemgetter(0))
+        checksum.update(packb([(oid, None if data is None else len(data), data_tid)
+                               for oid, data, data_tid in revisions]))
+        for _, data, _ in revisions:
             checksum.update(data or b'')
         for oid, blob in sorted(past.blobs.items()):
-            checksum.update(_REVISION.pack(oid, blob.size, NO_TID) + blob.digest())
+            checksum.update(packb((oid, blob.size)) + blob.digest())
     return checksum.digest()[:16]
 
 

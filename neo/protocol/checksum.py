@@ -2,7 +2,9 @@
 
 A record's checksum covers its bytes as stored, from the client to the disk and back.  A new record
 gets XXH3-128.  A stored one may have BLAKE2b, and keeps it.  Nothing says which."""
+from functools import partial
 from hashlib import blake2b
+from io import BytesIO
 
 from xxhash import xxh3_128_digest
 
@@ -33,14 +35,11 @@ def matches(data, expected):
 
 def all_match(data, sizes, expected):
     """Return whether the consecutive parts of `data` have these concatenated checksums."""
-    start = at = 0
-    for size in sizes:
-        part, sum = data[start:start + size], expected[at:at + 16]
-        if record_checksum(part) != sum and checksum(part) != sum:
-            return False
-        start += size
-        at += 16
-    return at == len(expected)
+    parts = list(map(BytesIO(data).read, sizes))
+    if b''.join(map(record_checksum, parts)) == expected:
+        return True
+    sums = list(iter(partial(BytesIO(expected).read, 16), b''))
+    return len(sums) == len(parts) and all(map(matches, parts, sums))
 
 
 NO_DATA = checksum(None)

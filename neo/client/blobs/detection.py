@@ -85,7 +85,10 @@ def has_blob_class(data: bytes | None) -> bool:
 
 def may_hide_blobs(record: Any) -> bool:
     """Return whether this record shows a wrapper behind which blobs cannot be recognized."""
-    start = _start_of(record.data or b'')
+    data = record.data or b''
+    if not data.startswith(b'.') and record.oid != z64:
+        return False
+    start = _start_of(data)
     if len(start) < BLOB_RECORD_SIZES.start or PICKLE.match(start):
         return False
     if record.oid == z64:               # not every wrapper has a prefix

@@ -274,6 +274,7 @@ class Transaction(TransactionRecord):
         records = None if self._many else source.few(self._number, self._tid)
         self._many = records is None
         if records and len(records) > 1 and tuple(map(OID, records)) != self._oids:
-            place = {oid: i for i, oid in enumerate(self._oids)}
-            records = sorted(records, key=lambda record: place.get(record.oid, len(place)))
+            by_oid = dict(zip(map(OID, records), records))
+            records = [by_oid.pop(oid) for oid in self._oids if oid in by_oid]
+            records += by_oid.values()
         return Stream(map(source.read, source.all(self._tid) if self._many else records))

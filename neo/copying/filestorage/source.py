@@ -132,7 +132,7 @@ class FileSource(IteratedSource):
             self.has_placeholders |= has_placeholders(transaction.extension_bytes)
             for place in outline.possible_blobs:
                 record = self._data.record_at(transaction, place)
-                self.blobs.check_recognizable(record)
+                self.blobs.check_recognizable([record])
                 missing.check(record)
             update(self.cursor.position, number)
         self.blob_sizes = self.blobs.check_files(missing)

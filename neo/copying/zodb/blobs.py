@@ -1,7 +1,7 @@
 """No blob is left behind unnoticed, and none is called lost that a pack of its source has removed
 (docs/design/migration.md, "Finding the blobs")."""
 import os
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from functools import cached_property, partial
 from typing import BinaryIO, NoReturn
 
@@ -95,9 +95,9 @@ class BlobFinder:
         self._watch(blob, oid, tid)
         return blob
 
-    def check_recognizable(self, record: IStorageRecordInformation) -> None:
-        """Raise MigrationError if this record shows that blobs could be left behind unnoticed."""
-        if self.lookup is None and not self.may_lack_files and may_hide_blobs(record):
+    def check_recognizable(self, records: Iterable[IStorageRecordInformation]) -> None:
+        """Raise MigrationError if a record shows that blobs could be left behind unnoticed."""
+        if self.lookup is None and not self.may_lack_files and any(map(may_hide_blobs, records)):
             raise MigrationError(
                 '%s has encrypted or unreadable records, which may be blobs. Specify its blob'
                 ' directory, which has a file named .layout, with --blob-dir or in the URI. If it'

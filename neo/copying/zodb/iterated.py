@@ -18,6 +18,8 @@ from ..limits import Limits
 from ..plan import Verification
 from .blobs import BlobFinder, NoFiles
 
+_new = tuple.__new__            # of a named tuple, in half of the time
+
 
 class IteratedSource(Source):
     """A subclass sets `blobs`, and yields its transactions through `convert`."""
@@ -48,17 +50,17 @@ class IteratedSource(Source):
         """A FileStorage can have two records of an object in one transaction.  Only the last one is
         ever read."""
         tid = u64(transaction.tid)
-        check_recognizable = self.blobs.check_recognizable
         revisions: dict[int, Revision] = {}
         for record in records:
             if record.tid != transaction.tid:
                 raise DamagedSource('%s is damaged: transaction %#018x has a record of %#x'
                                     % (self.name, tid, u64(record.tid)))
-            check_recognizable(record)
-            oid = u64(record.oid)
+            oid = int.from_bytes(record.oid)
             if oid in revisions and revisions[oid].data != record.data:
                 self.superseded.add((tid, oid))
-            revisions[oid] = Revision(oid, record.data, record.data_txn and u64(record.data_txn))
+            data_tid = record.data_txn and u64(record.data_txn)
+            revisions[oid] = _new(Revision, (oid, record.data, data_tid))
+        self.blobs.check_recognizable(records)
         return past_of(transaction, list(revisions.values()), self.blobs.find(tid, records))
 
     # -- the survey -------------------------------------------------------------------------------

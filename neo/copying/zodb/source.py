@@ -184,7 +184,7 @@ class StorageSource(IteratedSource):
                 limits.check_record(u64(record.oid), len(record.data or b''))
                 if census is not None:
                     census.note(record)
-                self.blobs.check_recognizable(record)
+                self.blobs.check_recognizable([record])
                 if self.blobs.is_local:     # others would have to fetch the file
                     missing.check(record)
                 elif not has_unmeasured:

@@ -1,12 +1,14 @@
 """Small records by columns, which are replicated with little Python code per record."""
 from collections.abc import Sequence
-from itertools import accumulate, pairwise, repeat
+from itertools import accumulate, chain, pairwise, repeat
+from typing import Any
 
 from ...protocol.checksum import NO_DATA
 from ...protocol.types import Columns, StoredRecord
 from .interface import SMALL
 
 SUM = len(NO_DATA)              # bytes
+WIDTH = len(StoredRecord._fields)
 
 
 def split(records: Sequence[StoredRecord]) -> tuple[tuple[StoredRecord, ...], Columns | None]:
@@ -14,16 +16,17 @@ def split(records: Sequence[StoredRecord]) -> tuple[tuple[StoredRecord, ...], Co
     small: list[StoredRecord] = []
     others: list[StoredRecord] = []
     for record in records:
-        _, _, _, _, data, data_tid = record
-        if data is None or data_tid is not None or len(data) > SMALL:
+        data = record.data
+        if data is None or record.data_tid is not None or len(data) > SMALL:
             others.append(record)
         else:
             small.append(record)
     if not small:
         return tuple(others), None
-    oids, tids, encodings, sums, values, _ = zip(*small)
-    return tuple(others), Columns(oids, tids, encodings, b''.join(sums), tuple(map(len, values)),
-                                  b''.join(values))
+    fields: list[Any] = list(chain.from_iterable(small))
+    oids, tids, encodings, sums, values, _ = [fields[place::WIDTH] for place in range(WIDTH)]
+    return tuple(others), Columns(tuple(oids), tuple(tids), tuple(encodings), b''.join(sums),
+                                  tuple(map(len, values)), b''.join(values))
 
 
 def merge(records: Sequence[StoredRecord], columns: Columns | None) -> Sequence[StoredRecord]:

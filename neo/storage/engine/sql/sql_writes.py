@@ -49,8 +49,8 @@ class SqlWrites(Engine):
         inline, others = self._revisions(NOT_IMPOSED, records)
         keys = [*inline, *others]
         self._drop_large(self._replaced(pending, keys))
-        self._write_many(sql.pend_inline, [(number, *key, *row) for key, row in inline.items()])
-        self._write_many(sql.pend, [(number, *key, *row) for key, row in others.items()])
+        self._write_many(sql.pend_inline, [(number, *row) for row in inline.values()])
+        self._write_many(sql.pend, [(number, *row) for row in others.values()])
         pending.top = max(pending.top, *[oid for oid, tid in keys])
         pending.moved = NOTHING
         if records[0].tid is not None:
@@ -72,17 +72,18 @@ class SqlWrites(Engine):
         impose none.  Large data go into a table of their own."""
         inline, others = {}, {}
         for oid, _base, imposed, encoding, sum, data, data_tid in records:
-            key = oid, tid if imposed is None else imposed
+            at = tid if imposed is None else imposed
+            key = oid, at
             if data is not None and len(data) <= INLINE and data_tid is None:
-                inline[key] = encoding, sum, data
+                inline[key] = oid, at, encoding, sum, data
                 if others:
                     others.pop(key, None)
             else:
-                others[key] = encoding, sum, data, data_tid, None
+                others[key] = oid, at, encoding, sum, data, data_tid, None
                 inline.pop(key, None)
-        for key, (encoding, sum, data, data_tid, _) in others.items():
+        for key, (_, _, encoding, sum, data, data_tid, _) in others.items():
             if data is not None and len(data) > INLINE:
-                others[key] = encoding, sum, None, data_tid, self._add_large(data)
+                others[key] = *key, encoding, sum, None, data_tid, self._add_large(data)
         return inline, others
 
     def _add_large(self, data):
@@ -175,9 +176,9 @@ class SqlWrites(Engine):
             if len(self._counted) > COUNTED:
                 self._counted.clear()
             self._counted |= oids
-        self._write_many(self._sql.add_inline, [key + row for key, row in inline.items()])
+        self._write_many(self._sql.add_inline, list(inline.values()))
         if others:
-            self._write_many(self._sql.add_record, [key + row for key, row in others.items()])
+            self._write_many(self._sql.add_record, list(others.values()))
 
     def _add_metadata(self, ttid, tid, metadata):
         found = {}

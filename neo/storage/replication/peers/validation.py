@@ -60,7 +60,8 @@ def _wrong_with_records(answer, packet, rows, placement):
     if not (_grow(first, keys, last) and _grow(first, small, last)) or (
             keys and not set(keys).isdisjoint(small)) or (
             next is not None and not _goes_on(before(*next), first, ends, last)) or (
-            not rows.issuperset(placement.of_any([*oids, *[it.oid for it in records]]))):
+            len(rows) < placement.partitions
+            and not rows.issuperset(placement.of_any([*oids, *[it.oid for it in records]]))):
         return 'it sent records that were not requested'
     if answer.broken and (ends or not packet.around or next is None or next.after_oid is None
                           or placement.of_oid(next.after_oid) not in rows):
