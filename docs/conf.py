@@ -17,3 +17,13 @@ html_copy_source = False
 html_static_path = ['site/site.css']
 html_css_files = ['site.css']
 html_search_scorer = str(Path(__file__).parent / 'site/scorer.js')
+
+
+def link_to_index(app, page, source):
+    """On the web site, README.md is no page of its own, so links to it lead to the index."""
+    if '/' not in page:         # design/ has its own README.md
+        source[0] = source[0].replace('](README.md', '](index.rst')
+
+
+def setup(app):
+    app.connect('source-read', link_to_index)
