@@ -25,7 +25,10 @@ MOST_WALKS = 256        # threads whose recent loads are remembered
 class Thread(Walk):
     """A thread's recent loads.  Its greenlets share them."""
 
-    uncached: Request | None = None     # a random load, which is cached during the next one
+    def __init__(self) -> None:
+        super().__init__()
+        # A random load, which is verified, and is cached during the next one.
+        self.uncached: Request | None = None
 
 
 class Loader:
@@ -84,7 +87,7 @@ class Loader:
             revision = request.peek(core)       # `Connection.get` loads twice
             if revision is not None and session.threads.end is None:
                 core.cache.hits += 1
-                return _verify(session, Request(oid, before), revision)
+                return revision
 
         request = self._request_type(oid, before)
         if reads_ahead:
@@ -98,9 +101,11 @@ class Loader:
         has_entry = oid in core.cache.newest and core.cache.peek(oid, before)
         if has_reader and not has_entry:
             revision = _ask_readers(session, thread, request)
+            if revision is not None and thread.uncached is request:
+                return revision
         revision = _verify(session, request, revision)
 
-        if thread.uncached is not request and (entry := core.cache.peek(oid, revision.tid + 1)):
+        if entry := core.cache.peek(oid, revision.tid + 1):
             if entry.data is revision.data:     # else it has come with another answer
                 entry.checksum = None
             if request.trail_of is not None:
@@ -169,7 +174,8 @@ def _ask_readers(session: Session, thread: Thread, request: Request) -> StoredRe
     if thread.uncached:                 # it is still there, or it is another greenlet's
         _cache_last(session, thread)
     if thread.is_random and request.seconds < core.slow.after:
-        if revision := request.peek(core):
+        revision = request.peek(core)
+        if revision is not None and matches(revision.data, revision.checksum):
             thread.uncached = request
             return revision
     return session.threads.call(request.accept, core, thread)

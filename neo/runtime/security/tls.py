@@ -432,7 +432,7 @@ class Secured(Connection):
             for frame in withheld:
                 self.send(frame)
         elif opened and not reply and self._session.fault is None:
-            return Connection.received(self, memoryview(opened))
+            return Connection.received(self, opened)
         self.decoder.feed(opened)       # `happened` is asked, and what is to be sent goes out
         return None
 

@@ -34,6 +34,7 @@ class Reader(Node):
         self._reads, self._words, self._trails = reads, words(memory), trails
         self._counts = self._words[COUNTS + PER_READER * slot:]
         self._grant: Any = None         # a Grant, while the storage serves
+        self._has_all = False           # it covers every partition, so none has to be computed
         # By client id: its identity, and its read connections, oldest first.
         self._clients: dict[str, tuple[bytes, dict[int, Peer]]] = {}
 
@@ -44,6 +45,7 @@ class Reader(Node):
         self.now, kind = now, type(event)
         if kind is Grant:
             self._grant = event
+            self._has_all = event.readable.issuperset(range(event.placement.partitions))
         elif kind is Stopped:
             self._grant = None
             for id in list(self._clients):
@@ -128,8 +130,9 @@ class Reader(Node):
             try:
                 if packet.horizon:      # first, since a pack removes a revision before its end
                     ends = self._ends(packet, hidden_from)
-                rows = self._reads.one(oid, packet.before) if (
-                    oid is not None and grant.placement.of_oid(oid) in grant.readable) else []
+                rows = []
+                if oid is not None and self._is_here(oid):
+                    rows = self._reads.one(oid, packet.before)
                 if packet.others:
                     rows = [*rows, *self._small(packet.others, packet.before, packet.is_scan)]
             except EngineError as error:
@@ -170,7 +173,7 @@ class Reader(Node):
         return rows
 
     def _is_here(self, oid: int) -> bool:
-        return self._grant.placement.of_oid(oid) in self._grant.readable
+        return self._has_all or self._grant.placement.of_oid(oid) in self._grant.readable
 
     def _read_snapshot(self, peer: Peer, packet: ReadSnapshot, request_id: int) -> None:
         self.answer(peer, request_id, self.read(packet))

@@ -6,14 +6,16 @@ from typing import Any
 
 import pytest
 
+from ...client.cache.cache import StoredRevision
 from ...client.cache.changes import Changes
 from ...client.load.loader import Loader
 from ...client.load.request import ALONE, Request
 from ...client.session.access import Session
 from ...protocol import limits
-from ...protocol.checksum import checksum
+from ...protocol.checksum import checksum, matches
 from ...protocol.packets import Invalidate, ReadSnapshot
 from ...protocol.types import CHUNKS, MAX_ID, Found
+from ..counting import calls_of
 from .conversation import Conversation
 
 
@@ -299,3 +301,20 @@ def test_an_uncached_answer_is_not_reused_for_another_snapshot() -> None:
     assert t.loader.load(t.session, 1, 11).tid == 5
     t.session.readers.ask = lambda *request: ReadSnapshot.Answer((found(1, 3),), b'', (5,))
     assert t.loader.load(t.session, 1, 4).tid == 3
+
+
+def test_a_random_load_is_verified_once() -> None:
+    t = Thread()
+    t.walk.is_random = True
+    with calls_of(matches) as checks:
+        assert [t.loader.load(t.session, 1, 11).data for _ in range(2)] == [b'data', b'data']
+    assert len(checks) == 1 and not len(t.client.cache)
+
+
+def test_a_corrupt_random_load_is_never_returned() -> None:
+    t = Thread()
+    t.walk.is_random = True
+    t.session.readers.ask = lambda *request: answer(found(1)._replace(data=b'corrupt'))
+    intact = SimpleNamespace(result=StoredRevision(5, None, 0, checksum(b'data'), b'data'))
+    t.session.threads.run = lambda *request: intact     # the storage's answer
+    assert [t.loader.load(t.session, 1, 11).data for _ in range(2)] == [b'data', b'data']

@@ -14,12 +14,15 @@ from typing import Any
 import pytest
 
 from neo.configuration.certificates import CLIENT, NODE, init, issue
+from neo.protocol.codec import encode
+from neo.protocol.packets import Ping
 from neo.protocol.versions import HELLO, preamble
-from neo.runtime.security import handshake_2_9, psk, tls
+from neo.runtime.security import greeting, handshake_2_9, psk, tls
 from neo.runtime.security.greeting import GREETING, NONCE
 from neo.runtime.security.protection import protection
 from neo.runtime.security.secret import SecretError
 
+from ..counting import calls_of
 from ..forkserver import ROOT
 from ..needs import need_package
 from .sessions import caller, listener, talk
@@ -271,6 +274,19 @@ def test_the_node_learns_of_a_caller_of_2_9(tmp_path: Path) -> None:
         connection.received(old.seal(b''))
         _, certified = connection.happened(0)[0][0]
     assert certified.role == 'node' and certified.has_old_handshake
+
+
+def test_an_established_connection_bypasses_the_greeting(tmp_path: Path) -> None:
+    one, other = caller(tmp_path, SECRET), listener(tmp_path, SECRET)
+    talk(one, other)
+    near, far = socket.socketpair()
+    with near, far:
+        connection = tls.Secured(7, near, other)
+        connection.received(one.seal(preamble()))
+        connection.happened(0)
+        with calls_of(greeting.Session.open) as calls:
+            assert connection.received(one.seal(encode(Ping(), 5))) == (Ping(), 5)
+    assert not calls
 
 
 def test_a_caller_of_2_9_with_an_unknown_role(tmp_path: Path) -> None:
