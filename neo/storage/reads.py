@@ -185,6 +185,8 @@ def list_records(node, peer, packet, request_id):
         return
     if range_must_wait(node, peer, packet, packet.stop, request_id):
         return
+    if peer.kind == CLIENT:
+        node.bulk.listed(peer.data)
     if packet.sizes:
         sizes, next = node.query(node.engine.sizes, packet.start, packet.after_oid, packet.stop,
                                  node.placement, packet.rows)

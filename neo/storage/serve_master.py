@@ -447,7 +447,7 @@ def locked(node, peer, request_id, txn):
     """Nothing is left to be prepared for its lock."""
     node.transactions.lock(txn)
     if txn.imposed:
-        node.bulk.imported(txn.tid)
+        node.bulk.imported(txn.client, txn.tid)
     mark = max(without_chunks(txn.writes), default=-1) + 1
     if mark > node.state.oid_mark:
         node.state.put(oid_mark=mark)

@@ -6,7 +6,7 @@ from collections.abc import Callable
 
 from ...cluster.ids import tid_at
 from ...protocol import limits
-from ..base import StorageBase
+from ..base import Client, StorageBase
 from ..conditions import Conditions
 from ..engine.interface import BrokenData
 
@@ -35,12 +35,20 @@ class BulkLoad:
         self._burst = 0                 # rewrites of bulk writers
         self._burst_at_tick = self._reads_at_tick = self._idle_ticks = 0
         self._rewrites = 0              # the engine's count after the last bulk write
+        self._importer = ''             # the id of the last client that has imported
 
-    def imported(self, tid: int) -> None:
+    def imported(self, client: Client, tid: int) -> None:
         node = self._node
+        self._importer = client.id
         is_caught_up = node.table.follows and tid > tid_at(node.now - CAUGHT_UP)
         if not is_caught_up:
             self.wrote()
+
+    def listed(self, client: Client) -> None:
+        """Note that a client lists records.  An importer that reads them back has finished, and
+        leaves the storage enough time for the merge."""
+        if client.id == self._importer and not client.transactions:
+            self.finish()
 
     def wrote(self) -> None:
         """Note that a bulk writer has given records to the engine."""

@@ -22,7 +22,7 @@ OBJECTS = 12
 
 @pytest.fixture
 def sim(tmp_path: Path) -> Iterator[Any]:
-    sim = Simulation(storages=3, replicas=1, partitions=6,
+    sim = Simulation(storages=3, replicas=1, partitions=6, clients=2,
                      amounts=AMOUNTS._replace(fill_rows=5, bulk_run=16),
                      disk=lambda rnd, name: SqliteDisk(rnd, str(tmp_path / name)))
     sim.cluster_version, sim.world.slice_rows = FINALIZED, 5
@@ -135,6 +135,24 @@ def test_the_end_of_a_restore_starts_the_merge_at_once(sim: Any) -> None:
     assert is_deferred(sim)
     sim.wait(sim.do('C1', mark(False)))
     assert sim.run_for(2, lambda: not is_deferred(sim))
+    ends_well(sim)
+
+
+@pytest.mark.parametrize('reader', ['C1', 'C2'])
+def test_only_the_importer_starts_the_merge_by_reading_back(sim: Any, reader: str) -> None:
+    def read() -> Any:
+        client = sim.work(reader).client
+        for partition in range(6):
+            yield client.list_records((partition,), 0, None, client.last_tid + 1)
+    sim.start().run_for(1)
+    for _ in range(20):
+        import_batch(sim)
+        sim.run_for(.3)
+    loading = [disk(sim, name).engine for name in sim.storage_names]
+    assert all(engine.index_deferred for engine in loading)
+    sim.wait(sim.do(reader, read()))
+    sim.run_for(1)
+    assert all(engine.index_deferred for engine in loading) == (reader == 'C2')
     ends_well(sim)
 
 
