@@ -9,7 +9,8 @@ from inspect import get_annotations
 from math import inf
 
 from . import limits
-from .type_system import HEADER, INTEGER, completed, differing, scope_of, shortened, type_of
+from .type_system import (HEADER, INTEGER, Method, compiled, completed, differing, scope_of,
+                          shortened, type_of)
 from .versions import OLDEST
 
 BY_CODE = {}                    # code -> packet class
@@ -66,12 +67,12 @@ def _declare(cls, code, routes, since, writes=False):
         'code': code, 'routes': frozenset(routes), 'fields': fields, 'types': types,
         'is_answer': bool(code & ANSWER), 'introduced': since, 'writes': writes,
         **_sizes(types), **_older(types),
-        '__init__': _Method('__init__(self, %s)' % ', '.join(
+        '__init__': Method('__init__(self, %s)' % ', '.join(
             field + ('=%r' % (t.default,) if t.is_new else '') for field, t in zip(fields, types)),
-                            ['self.%s = %s' % (field, field) for field in fields] or ['pass']),
-        'values': _Method('values(self)', ['return (%s)' % ''.join(
+                           ['self.%s = %s' % (field, field) for field in fields] or ['pass']),
+        'values': Method('values(self)', ['return (%s)' % ''.join(
             'self.%s, ' % field for field in fields)]),
-        'frame': _Method('frame(self, request_id)', ['return (%d, request_id, %s)' % (
+        'frame': Method('frame(self, request_id)', ['return (%d, request_id, %s)' % (
             code, ', '.join('self.' + field for field in fields))]),
     }
     declared = type(cls.__name__, (), body)
@@ -103,7 +104,7 @@ def _older(types):
 def _add_converter(converters, version, signature, lines):
     """It is compiled at its first use: most processes never meet an older release."""
     def convert_first(value):
-        converters[version] = _compile(signature, lines, scope_of(()))
+        converters[version] = compiled(signature, lines, scope_of(()))
         return converters[version](value)
     converters[version] = convert_first
 
@@ -132,7 +133,7 @@ def _from_frame(cls, types):
         scope = {'_cls': cls, '_object': object.__new__,
                  **scope_of(set().union(*(t.classes for t in types)))}
         names = ['v%d' % i for i in range(len(types))]
-        from_frame = _compile('from_frame(frame)', [
+        from_frame = compiled('from_frame(frame)', [
             'if len(frame) != %d: return None' % (2 + len(types)),
             '_code, _id%s = frame' % ''.join(', ' + name for name in names),
             *[line for t, name in zip(types, names) for line in t.reader(name)],
@@ -142,24 +143,6 @@ def _from_frame(cls, types):
         cls.from_frame = staticmethod(from_frame)
         return from_frame(frame)
     return from_first_frame
-
-
-class _Method:
-    """Is compiled at its first use, and then replaces itself: every process starts sooner."""
-
-    def __init__(self, signature, lines):
-        self._source = signature, lines
-
-    def __get__(self, instance, cls):
-        function = _compile(*self._source)
-        setattr(cls, function.__name__, function)
-        return function.__get__(instance, cls)
-
-
-def _compile(signature, lines, scope=None):
-    scope = {} if scope is None else scope
-    exec('def %s:\n    %s' % (signature, '\n    '.join(lines)), scope)
-    return scope[signature.partition('(')[0]]
 
 
 def _repr(self):

@@ -18,6 +18,9 @@ from .versions import OLDER, OLDEST
 HEADER = 5
 INTEGER = 9
 UTF8 = 4
+# The compiler needs 10 kB for each line of a function, and a process keeps much of that memory.
+# So a Struct whose check has more lines gets a function of its own.
+MOST_INLINED = 20
 
 ByVersion = dict[int, str]      # an expression for each older protocol version
 
@@ -67,7 +70,7 @@ class Type:
         if self.kind == 'List':
             lines += _read_items(self.detail, name)
         elif self.kind == 'Struct':
-            lines += _read_fields(self.detail, name)
+            lines += _read_struct(self.detail, name)
         return lines
 
     def convert(self, value: str) -> str:
@@ -89,6 +92,17 @@ def _read_items(inner: Type, name: str) -> list[str]:
     return ['if %s:' % name, *_indented([
         '%s = []' % items, *loop, '    %s.append(%s)' % (items, item),
         '%s = _tuple(%s)' % (name, items)])]
+
+
+def _read_struct(cls: Any, name: str) -> list[str]:
+    lines = _read_fields(cls, name)
+    if len(lines) <= MOST_INLINED:
+        return lines
+    if not hasattr(cls, '_checked'):
+        body = [*_read_fields(cls, 'value'), 'return value']
+        cls._checked = Method('_checked(value)', body, cls.TYPE.classes)
+    return ['%s = %s._checked(%s)' % (name, cls.__name__, name),
+            'if %s is None: return None' % name]
 
 
 def _read_fields(cls: Any, name: str) -> list[str]:
@@ -186,6 +200,25 @@ def scope_of(classes: Iterable[type]) -> dict[str, Any]:
     return {'_new': tuple.__new__, '_tuple': tuple, **{cls.__name__: cls for cls in classes}}
 
 
+def compiled(signature: str, lines: list[str], scope: dict[str, Any]) -> Any:
+    exec('def %s:\n    %s' % (signature, '\n    '.join(lines)), scope)
+    return scope[signature.partition('(')[0]]
+
+
+class Method:
+    """Is compiled at its first use, and then replaces itself: every process starts sooner."""
+
+    def __init__(self, signature: str, lines: list[str], classes: Iterable[type] = ()) -> None:
+        self._signature = signature
+        self._lines = lines
+        self._classes = classes
+
+    def __get__(self, instance: object, cls: type) -> Any:
+        function = compiled(self._signature, self._lines, scope_of(self._classes))
+        setattr(cls, function.__name__, function)
+        return function.__get__(instance, cls)
+
+
 def Struct(name: str, doc: str = '', /, **fields: Any) -> Any:
     """A class of named tuples, which cross the border as arrays with a type for each place.  `of`
     makes one of nested tuples that were one before."""
@@ -212,8 +245,7 @@ def Struct(name: str, doc: str = '', /, **fields: Any) -> Any:
                     HEADER + sum(t.largest for t in types),
                     max(len(types), *(t.most for t in types)), to_older, from_older)
     cls.FIELDS = dict(zip(fields, types))
-    scope = scope_of(cls.TYPE.classes)
-    cls.of = staticmethod(eval('lambda value: ' + cls.TYPE.convert('value'), scope))
+    cls.of = Method('of(value)', ['return ' + cls.TYPE.convert('value')], cls.TYPE.classes)
     return cls
 
 

@@ -62,6 +62,7 @@ def serve(given: Namespace) -> int:
         for hint in hints:
             report('neoserver: ' + hint, logging.WARNING)
         volume = _open_volume(found)
+        memory.prepare_to_fork()
         os.dup2(sys.stdout.fileno(), sys.stderr.fileno())
         with closing(Log('neoserver', None, found.is_verbose, found.logs_json)) as log:
             return Supervisor(found, volume, Processes(found, volume).mains(), log).run()
@@ -163,13 +164,8 @@ class Processes:
                               neomaster.make, attach))
 
     def _storage(self, channel: Channel) -> int:
-        def release_memory(storage: Any) -> None:
-            memory.release_free_memory()
-            storage.set_timer('memory', storage.now + memory.RELEASE_EVERY, release_memory)
-
         def make(options: Namespace, address: tuple[str, int]) -> Any:
             storage = neostorage.make(options, address)
-            storage.set_timer('memory', 0., release_memory)
             storage.masters.outlasts_refusals = True
             return storage
 
