@@ -49,7 +49,7 @@ class Watch:
         return '%s on %s' % (self._node.id or self._node.name, self._machine)
 
     def _check(self, node: Admin) -> None:
-        node.set_timer(TIMER, node.now + INTERVAL, self._check)
+        node.set_timer(TIMER, node.next_tick(INTERVAL), self._check)
         self.report_failures()
         sent, description = node.sent_alerts, node.latest()
         for alert, is_delivered in list(self._undelivered):

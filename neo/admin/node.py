@@ -171,16 +171,15 @@ class Admin(Node):
         elif name == LOOK:
             if self.primary is not None and not self.primary.silent:
                 self.ask(self.primary, DescribeIds(), Look())
-                if self.has_page:
-                    self.ask(self.primary, DescribeVitals(), Look())
-            self.set_timer(LOOK, self.now + LOOK_INTERVAL)
+            self.set_timer(LOOK, self.next_tick(LOOK_INTERVAL))
         elif name == ACTIVITY:
             primary = self.primary
             if primary is None or primary.silent:
                 self.activity.record_outage(self.now)
             else:
                 self.ask(primary, DescribeActivity(), Look())
-            self.set_timer(ACTIVITY, self.now + INTERVAL)
+                self.ask(primary, DescribeVitals(), Look())
+            self.set_timer(ACTIVITY, self.next_tick(INTERVAL))
         elif name == 'leave':
             self.exit(0, 'the cluster has stopped; its master exits last')
 

@@ -14,7 +14,7 @@ KEPT = 1800.0                   # seconds of history that are kept
 RATES_OVER = 60.0               # … that rates cover …
 QUANTILES_OVER = 300.0          # … and that latencies cover
 GAP = 4 * INTERVAL              # a longer interval between two answers gives no sample
-LOAD_OVER = 6                   # number of Vitals that a node's load covers: about 10 s
+LOAD_OVER = 3                   # number of Vitals that a node's load covers: about 10 s
 PERCENTILES = {'p50': .5, 'p99': .99}
 Data = dict[str, Any]
 

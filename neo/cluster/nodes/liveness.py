@@ -17,6 +17,7 @@ class Watcher(Protocol):
     batch: events.Batch
 
     def set_timer(self, name: str, at: float) -> None: ...
+    def next_tick(self, interval: float) -> float: ...
     def log(self, message: str, *args: object, level: int = ...) -> None: ...
     def ask(self, peer: Peer, packet: Ping) -> object: ...
     def drop(self, peer: Peer, reason: str) -> None: ...
@@ -31,7 +32,7 @@ def watch(node: Watcher) -> None:
     # Peers are not blamed for the time during which this process itself was stalled.
     late = now - node.watched - limits.WATCH_INTERVAL
     node.watched = now
-    node.set_timer('peers', now + limits.WATCH_INTERVAL)
+    node.set_timer('peers', node.next_tick(limits.WATCH_INTERVAL))
     for peer in list(node.peers.values()):
         if late > 0:
             peer.heard = min(now, peer.heard + late)

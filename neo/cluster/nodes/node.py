@@ -15,6 +15,7 @@ broken: it must be stopped with the effects of that turn undone.
 import logging
 from collections import Counter, deque
 from collections.abc import Iterable
+from math import floor
 from typing import Any
 
 from ...protocol import limits
@@ -33,6 +34,8 @@ from .system_clock import SystemClock
 BEFORE_IDENTIFIED = ClusterStateChanged, MastersKnown
 # What a master may say after another one has refused it, if its certificate is that of a master.
 AFTER_REFUSAL = MasterListKnown, DescribeMaster
+
+ROUNDING = .001                 # of an interval: a timer that is just due must not come again
 
 # To an operator whose order has no answer.
 IN_DOUBT = 'Result unknown: check `neoctl print summary`, and repeat the command if needed'
@@ -111,6 +114,7 @@ class Node:
     def __init__(self, rnd):
         self.rnd = rnd              # random.Random: the only source of chance
         self.now = 0.0
+        self._started = 0.0
         self.system_clock = SystemClock()
         self.phase: Any = None      # data, not a class: the key of `handlers`
         self.peers = {}             # connection -> Peer
@@ -130,6 +134,7 @@ class Node:
     # -- driven ---------------------------------------------------------------------------
     def start(self, now):
         self.now = now
+        self._started = now
         self.watched = now
         self.set_timer('peers', now + limits.WATCH_INTERVAL)
         self.starting()
@@ -375,6 +380,14 @@ class Node:
         if then is not None:
             self._then[name] = then
         self.batch.effects.append(events.SetTimer(name, at))
+
+    def next_tick(self, interval: float, now: float | None = None) -> float:
+        """Return the next multiple of `interval` since the start.  Periodic timers that use it come
+        in one turn, and most of what they cost is the wake-up."""
+        if now is None:
+            now = self.now
+        passed = (now - self._started) / interval + ROUNDING
+        return self._started + (floor(passed) + 1) * interval
 
     def _has_set(self, name):
         """… in this turn?  Then the timer was due as it had been set before, and has been moved."""

@@ -54,7 +54,7 @@ class ServiceManager:
 
     def _send(self, *lines: str) -> None:
         if self._address:
-            self._due = clock.now() + self._interval
+            self._due = self._node.next_tick(self._interval, clock.now())
             # If systemd is busy, the next datagram may get through.
             with suppress(OSError), socket(AF_UNIX, SOCK_DGRAM) as sender:
                 sender.sendto('\n'.join(lines).encode(), MSG_DONTWAIT, self._address)

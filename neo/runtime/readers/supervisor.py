@@ -24,6 +24,7 @@ from .launcher import Launcher
 from .process import serve
 
 CONDITION = 'readers'
+REMEASURE = .02                 # seconds of a reader's CPU time after which its memory may differ
 
 
 class Slot:
@@ -39,6 +40,16 @@ class Slot:
         self.started = 0.0
         self.delay = limits.READER_DELAY
         self.failures = 0               # since one has run for the longest delay
+        self._measured = 0, 0           # a pid, and how often it had used REMEASURE
+        self._memory = 0
+
+    def memory(self) -> int:
+        """The kernel walks all pages for this figure, so that of an idle reader is kept."""
+        progress = self.pid, int(self.processor / REMEASURE)
+        if progress != self._measured:
+            self._measured = progress
+            self._memory = proportional(self.pid)
+        return self._memory
 
     def __str__(self) -> str:
         return 'reader %d' % (self.number + 1)
@@ -109,7 +120,7 @@ class Supervisor:
         return self._processor + sum([slot.processor for slot in self._slots])
 
     def memory(self) -> int:
-        return sum([proportional(slot.pid) for slot in self._slots if slot.pid])
+        return sum([slot.memory() for slot in self._slots if slot.pid])
 
     # -- connections and changes --------------------------------------------------------------
     def _listen(self) -> str:
@@ -206,7 +217,8 @@ class Supervisor:
             self._send(slot, channel.message_of(change))
 
     def _ping_later(self) -> None:
-        self._loop.deadlines.set(self._ping, clock.now() + limits.READER_PING)
+        due = self._node.next_tick(limits.READER_PING, clock.now())
+        self._loop.deadlines.set(self._ping, due)
 
     def _ping(self) -> None:
         """Count pings rather than time, so that a pause of the storage is not held against them."""

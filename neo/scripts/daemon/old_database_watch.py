@@ -27,7 +27,7 @@ class OldDatabaseWatch:
         node.set_timer(TIMER, 0., self._tick)
 
     def _tick(self, node: Admin) -> None:
-        node.set_timer(TIMER, node.now + INTERVAL, self._tick)
+        node.set_timer(TIMER, node.next_tick(INTERVAL), self._tick)
         if self._reader and self._reader.is_alive():
             return
         self._report(node)

@@ -5,6 +5,7 @@ from typing import Any
 from ...admin.node import Admin
 from ...admin.own_server import OwnServer
 from ...cluster.monitoring.problems import GROWTH, SERVER, replaced
+from ...cluster.nodes.node import Node
 from ...cluster.table.partition_table import PartitionTable
 from ...local.control import Message
 from ...local.forked import Channel
@@ -13,8 +14,10 @@ from ...protocol.types import Address, ServerState
 from ...runtime.daemon.loop import Loop
 from ...runtime.driver import IN
 from ...storage.node import Storage
+from .. import memory
 
 TIMER = 'neoserver'
+MEMORY = 'memory'               # another timer
 STARTING = 'neoserver is starting'
 IDS = 'cluster_id', 'timeline', 'identity'      # fields of a ServerState
 LISTS_OF_IDS = 'left_timelines', 'predecessors', 'retired'
@@ -31,6 +34,12 @@ def _follow(node: Any, loop: Loop, channel: Channel, apply: Callable[[Message], 
         loop.act()
         return ()
     loop.watch(channel.socket, IN, wake)
+    node.set_timer(MEMORY, 0., _release_memory)
+
+
+def _release_memory(node: Node) -> None:
+    memory.release_free_memory()
+    node.set_timer(MEMORY, node.next_tick(memory.RELEASE_EVERY), _release_memory)
 
 
 def attach_to_master(master: Master, loop: Loop, channel: Channel) -> None:

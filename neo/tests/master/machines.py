@@ -19,7 +19,8 @@ class Machines(Branching):
         self.copies = len(self.machines)
         self.slow: set[str] = set()         # each probe of these storages counts as a stall
         super().__init__()
-        self.run(2)                         # the primary learns the usual delays
+        # The primary learns the usual delays.  Each test begins just before a review.
+        self.run(1.99)
         self.talk.node.delays.own = Delays()    # it took the jump to `began` for a pause
 
     def connect_storage(self, name: str, **claims: Any) -> Party:

@@ -238,6 +238,7 @@ def test_without_the_policy_only_the_disks_of_up_to_date_storages_are_spared() -
     site.add_spare()
     site.order(SetBypassSlow(False))
     site.restart_behind(0)
+    site.run(1)                         # a review decides which disks are spared
     for id in 'S1', 'S2', 'S4':
         site.talk.node.delays.of(id).usual = None       # which only a durable probe would learn
     site.run(10)

@@ -16,8 +16,8 @@ from neo.simulation.workloads import WORKLOADS
 SIMULATE = Path(__file__).parents[3] / 'tools' / 'simulate'
 SHORT = '--aimed', '--seconds', 1       # for the tests of the command itself
 # These seeds were chosen for the variety of their scenarios.  Bulk runs are for tools/simulate.
-FEW_SEEDS = 9, 26, 41
-MORE_SEEDS = (2, 10, 13, 20, 21, 25, 27, 34, 53, 64, 72, 82, 88, 91, 96, 98, 101, 105, 151, 160,
+FEW_SEEDS = 9, 13, 26
+MORE_SEEDS = (2, 10, 20, 21, 25, 27, 34, 41, 53, 64, 72, 82, 88, 91, 96, 98, 101, 105, 151, 160,
               168, 186, 195, 196, 337, 8100049)
 # The optional parts of a Scenario.
 ACTIVITIES = ('backup', 'checks', 'collecting', 'damage', 'early', 'old', 'operator', 'packer',

@@ -82,7 +82,7 @@ class DelayProbes:
     def begin(self) -> None:
         """Probe for as long as this master serves, or is asked for its opinion."""
         if self._due is None and self.is_enabled():
-            self._set_timer(0.0)
+            self._set_timer(self._node.now)
 
     def report(self, is_suspect: bool) -> MeasureDelay.Answer:
         """Answer the probe of another master."""
@@ -111,8 +111,8 @@ class DelayProbes:
         late = 0.0 if self._due is None else self._node.now - self._due
         return self._paused + (late if late > limits.DELAY_INTERVAL_SHORT else 0.0)
 
-    def _set_timer(self, seconds: float) -> None:
-        self._due, self._computed = self._node.now + seconds, self._processor()
+    def _set_timer(self, at: float) -> None:
+        self._due, self._computed = at, self._processor()
         self._node.set_timer(DELAYS, self._due, self._timer)
 
     def _timer(self, node: Node) -> None:
@@ -132,7 +132,10 @@ class DelayProbes:
             if probing.asked is None and node.now >= probing.next_probe:
                 self._ask(probing, delays)
             is_hurried = is_hurried or self._is_hurried(delays)
-        self._set_timer(limits.DELAY_INTERVAL_SHORT if is_hurried else limits.DELAY_INTERVAL)
+        if is_hurried:
+            self._set_timer(node.now + limits.DELAY_INTERVAL_SHORT)
+        else:
+            self._set_timer(node.next_tick(limits.DELAY_INTERVAL))
 
     def _is_hurried(self, delays: Delays) -> bool:
         """Excused answers count too.  If only some of the delays were measured, the credit for one
@@ -220,9 +223,10 @@ class DelayProbes:
             self._synced(probing, delays, seconds)
             probing.next_sync = now + max(seconds, limits.DELAY_INTERVAL / 2)
         if not self._is_hurried(delays):
-            probing.next_probe = asked + limits.DELAY_INTERVAL - limits.DELAY_INTERVAL_SHORT
+            tick = self._node.next_tick(limits.DELAY_INTERVAL, asked + limits.DELAY_INTERVAL_SHORT)
+            probing.next_probe = tick - limits.DELAY_INTERVAL_SHORT
         elif self._due is not None and self._due > now + limits.DELAY_INTERVAL_SHORT:
-            self._set_timer(limits.DELAY_INTERVAL_SHORT)
+            self._set_timer(now + limits.DELAY_INTERVAL_SHORT)
 
     def _excuses(self, id: str, answer: MeasureDelay.Answer) -> Excuses:
         before, self._reports[id] = self._reports.get(id, answer), answer

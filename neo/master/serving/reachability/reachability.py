@@ -125,7 +125,7 @@ class Reachability:
     def _review_soon(self) -> None:
         if not self._timer_is_set:
             self._timer_is_set = True
-            self._node.set_timer(REACH, self._node.now + limits.WATCH_INTERVAL)
+            self._node.set_timer(REACH, self._node.next_tick(limits.WATCH_INTERVAL))
 
     def timer(self) -> None:
         self._timer_is_set = False
