@@ -1,6 +1,4 @@
-"""Environment variables (docs/design/configuration.md).
-
-The health check uses this, so it imports next to nothing."""
+"""Environment variables (docs/design/configuration.md)."""
 import os
 
 QUOTES = '"', "'"

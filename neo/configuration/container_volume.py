@@ -4,7 +4,7 @@ import re
 from pathlib import Path
 from typing import NamedTuple
 
-from ..local.rendezvous import CONTAINER, is_container
+from ..local.control import CONTAINER, is_container
 from ..variables import value_of
 from .conf_syntax import UsageError
 from .option_sources import check_quotes

@@ -7,11 +7,9 @@ from contextlib import closing
 from typing import Any
 
 from ..variables import value_of
-from .rendezvous import CONTAINER_DIRECTORY as CONTAINER_DIRECTORY
-from .rendezvous import address_of as address_of
-from .rendezvous import default_directory as default_directory
-from .rendezvous import is_container as is_container
 
+CONTAINER = 'NEO_CONTAINER'     # the image sets this variable
+CONTAINER_DIRECTORY = '/var/lib/neo'
 CONF = 'neoserver.conf'         # in the data directory; neoserver writes it for the commands
 CTL_FILE = '/etc/neo/neoctl.conf'       # on an installed machine, a link to that file
 # The distance of each port from that of the master, as with the default ports.
@@ -43,6 +41,22 @@ class ControlError(OSError):
 
 class NotRunning(ControlError):
     """No neoserver uses the directory now."""
+
+
+def is_container() -> bool:
+    return bool(value_of(CONTAINER))
+
+
+def default_directory() -> str | None:
+    if directory := value_of('NEO_DIR'):
+        return directory
+    return CONTAINER_DIRECTORY if is_container() else None
+
+
+def address_of(directory: str) -> str:
+    """Return an abstract address, which needs neither disk space nor a short path."""
+    found = os.stat(directory)
+    return '\0neoserver %x %x' % (found.st_dev, found.st_ino)
 
 
 def node_ports(master_port: int) -> list[int]:

@@ -1,11 +1,10 @@
-"""The entry points of all commands.  Ctrl-C exits silently while a command is being imported.
-
-A container's health check begins here every few seconds, so most imports wait until they are used.
-"""
+"""The entry points of all commands.  Ctrl-C exits silently while a command is being imported."""
 import gc
 import os
+import signal
 import sys
 from functools import partial
+from importlib import import_module
 from io import TextIOWrapper
 
 from ..platforms import exit_if_unsupported
@@ -30,21 +29,8 @@ def _use_any_streams() -> None:
     protect_streams()                   # also for a traceback, and for what is logged at exit
 
 
-def _exit_if_healthy() -> None:
-    from ..local.rendezvous import is_plainly_healthy
-    if is_plainly_healthy():
-        try:
-            os.write(1, b'healthy\n')
-        finally:
-            os._exit(0)                 # Python's own cleanup would take longer than the check
-
-
 def run(command: str) -> int:
     exit_if_unsupported(command)
-    if command == 'neoserver' and sys.argv[1:] == ['--health']:
-        _exit_if_healthy()
-    import signal
-    from importlib import import_module
     if os.getpid() == 1 and command in ('neoserver', *DAEMONS):
         # The first process of a container gets only the signals that it handles.
         signal.signal(signal.SIGTERM, lambda *_: os._exit(0))

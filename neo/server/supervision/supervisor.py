@@ -26,6 +26,7 @@ from ..staging.admission import StagingAdmission
 from ..volume import STATE, Volume
 from .children import BACKUP_STOP, Children, Mains
 from .group import Group
+from .health_port import HealthPort
 from .notices import encoded
 from .outage import Outage
 from .programs import HUNG, Node, Program
@@ -62,6 +63,7 @@ class Supervisor:
         if found != os.path.realpath(settings.directory):
             self._neoctl += ' -f ' + shlex.quote(str(volume.path / control.CONF))
         self._listener = Listener(settings.directory)
+        self._health_port = HealthPort(volume.path)
         admission = StagingAdmission if settings.staging_from else Admission
         self._admission = admission(settings, volume, self._now)
         self._group = Group(settings, volume, self._admission)
@@ -86,12 +88,14 @@ class Supervisor:
             self._reap()
             for caller, request in self._listener.requests():
                 self._handle(caller, request)
+            self._health_port.answer(self._why_unhealthy)
             if self._shutdown.status is None or self._shutdown.awaits_first_file(self._is_writing):
                 self._keep_running()
             elif self._shutdown.has_left() and self._children.stop_in_order():
                 self._log(INFO, 'stopped')
                 return self._shutdown.status
-            sockets = [waker, *self._listener.sockets, *self._children.sockets]
+            sockets = [waker, *self._listener.sockets, *self._health_port.sockets,
+                       *self._children.sockets]
             select.select(sockets, [], [], QUIET_TICK if self._is_quiet() else TICK)
             with suppress(BlockingIOError):
                 waker.recv(256)

@@ -1,32 +1,70 @@
 """The health check as the image runs it: every few seconds, so it has to be cheap."""
+import os
+import select
+import shutil
+import signal
 import subprocess
-import sys
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
-from ..daemons import wait_for
+from neo.server.supervision.health_port import HealthPort
 
-CHECK = 'import sys; from neo.scripts.start import neoserver; sys.exit(neoserver())'
+from ..daemons import DEADLINE, wait_for
+
+SCRIPT = Path(__file__).parents[3] / 'deploy/container/neoserver'
+FULL_CHECK = 'the program got --health\n'
 
 
-def check(server):
-    """Its stderr lists the imports.  Without `site`, all of them are its own."""
-    return subprocess.run([sys.executable, '-S', '-X', 'importtime', '-c', CHECK, '--health'],
-                          env=server.environment, capture_output=True, text=True)
+@pytest.fixture
+def check(tmp_path):
+    """Return a function that runs the image's script.  The program behind it only says so."""
+    for directory in 'bin', 'libexec':
+        (tmp_path / directory).mkdir()
+    script = shutil.copy(SCRIPT, tmp_path / 'bin')
+    program = tmp_path / 'libexec/neoserver'
+    program.write_text('#!/bin/sh\necho the program got "$@"\n')
+    program.chmod(0o755)
+
+    def run(server):
+        return subprocess.check_output([script, '--health'], env=server.environment, text=True,
+                                       stderr=subprocess.STDOUT)
+    return run
 
 
 @pytest.mark.release
-def test_only_a_problem_needs_the_full_check(new_server):
-    server = new_server('volume', CONTAINER=None, CLUSTER='main').start()
+def test_only_a_doubt_starts_python(new_server, check):
+    server = new_server('volume', CLUSTER='main')
+    assert check(server) == FULL_CHECK
+    server.start()
+    wait_for(lambda: check(server) == 'healthy\n', 'health')
 
-    def is_plainly_healthy():
-        done = check(server)
-        imported = {line.rpartition('|')[2].strip() for line in done.stderr.splitlines()}
-        return (done.returncode, done.stdout) == (0, 'healthy\n') and imported.isdisjoint(
-            ['json', 'logging', 'socket', 'typing'])
-    wait_for(is_plainly_healthy, 'health')
+    server.process.send_signal(signal.SIGSTOP)
+    assert check(server) == FULL_CHECK
+    server.process.send_signal(signal.SIGCONT)
+    wait_for(lambda: check(server) == 'healthy\n', 'health')
 
+    # The file of an earlier start may name the port of another server.
+    file = server.directory / 'health-port'
+    current = file.read_text()
+    port, token = current.split()
+    file.write_text('%s %s\n' % (port, '0' * len(token)))
+    assert check(server) == FULL_CHECK
+
+    file.write_text(current)
     server.stop()
-    done = check(server)
-    assert done.returncode == 1
-    assert 'no neoserver is running' in done.stdout
+    assert check(server) == FULL_CHECK
+
+
+def test_the_script_gets_no_pass_from_an_unhealthy_server(tmp_path, monkeypatch, check):
+    monkeypatch.setenv('NEO_CONTAINER', 'yes')
+    port = HealthPort(tmp_path)
+    listener, = port.sockets
+    volume = SimpleNamespace(environment={**os.environ, 'NEO_DIR': str(tmp_path)})
+    with listener, ThreadPoolExecutor() as threads:
+        output = threads.submit(check, volume)
+        assert select.select([listener], [], [], DEADLINE)[0]
+        port.answer(lambda: 'neostorage hangs')
+        assert output.result() == FULL_CHECK

@@ -8,10 +8,11 @@ from contextlib import ExitStack, closing
 
 import ZODB
 
-from ..peers import BenchError, worked
+from ..peers import BenchError, family, worked
 from .servers import BucketServer, ContainedServer
 
 from neo.client.Storage import Storage
+from neo.runtime.daemon.meter import proportional
 
 MINUTE, DAY = 60, 86400     # seconds
 SETTLING = 20               # seconds after the first backup, in which the first chores end
@@ -61,8 +62,10 @@ class Meter:
         processes = (worked(server.servers[0]) - self._worked) * MINUTE / seconds
         checks = sum(self._checks) / len(self._checks) * MINUTE / self.check.interval
         if not isinstance(server, BucketServer):
+            memory = sum(map(proportional, family(server.servers[0].pid)))
             return {'Idle: CPU, s a minute': processes + checks,
-                    'Of that, for health checks': checks}
+                    'Of that, for health checks': checks,
+                    'Idle: memory, MB': memory / 1e6}
         requests = list(server.proxy.requests)
         dear = sum(_is_list_or_put(*request) for request in requests)
         return {'Idle with a bucket: CPU, s a minute': processes + checks,

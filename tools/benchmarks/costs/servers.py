@@ -2,6 +2,7 @@
 import json
 import os
 import re
+import shutil
 import sys
 from contextlib import ExitStack, closing
 from pathlib import Path
@@ -27,7 +28,8 @@ class ContainedServer(NEOServer):
 
     @property
     def environment(self) -> dict[str, str]:
-        return {'PYTHONPATH': str(self.root), 'NEO_DIR': str(self._volume)}
+        return {'PYTHONPATH': str(self.root), 'NEO_DIR': str(self._volume),
+                'NEO_CONTAINER': 'disposable'}
 
     def health_check(self) -> HealthCheck:
         """Return that of the checkout's image."""
@@ -36,6 +38,13 @@ class ContainedServer(NEOServer):
         assert match is not None
         program, *arguments = json.loads(match[2])
         installed = Path(sys.executable).with_name(program)     # PYTHONPATH chooses the checkout
+        script = self.root / 'deploy' / 'container' / program
+        if script.exists():             # the image puts it in front of the program
+            for directory in 'bin', 'libexec':
+                Path(self.dir, directory).mkdir()
+            Path(self.dir, 'libexec', program).symlink_to(installed)
+            installed = Path(self.dir, 'bin', program)
+            shutil.copy(script, installed)
         return HealthCheck(int(match[1]), [str(installed), *arguments])
 
 
