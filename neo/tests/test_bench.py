@@ -10,11 +10,12 @@ from contextlib import closing
 from functools import partial
 from itertools import pairwise
 from pathlib import Path
-from random import Random
 
 import pytest
 import ZODB
+from ZODB.FileStorage import FileStorage
 from ZODB.scripts import fstest
+from ZODB.utils import p64
 
 from ..local.process import Process
 from .bench import BENCH
@@ -65,72 +66,102 @@ def bench(*arguments):
 
 
 def figures(*arguments):
-    """{workload: {peer: {title: value}}}"""
+    """{workload: {system: {title: value}}}"""
     found = json.loads(bench('--json', *arguments))
-    assert all(value > 0 for peers in found.values() for figures in peers.values()
-               for value in figures.values())
-    return {workload: set(peers) for workload, peers in found.items()}
+    return {workload: {system: turn for system, (turn,) in systems.items()}
+            for workload, systems in found.items()}
 
 
 def test_a_short_round():
-    assert figures('--peers', 'zeo', '--', 'commit', 'import') == {
-        'commit': {'NEO', 'ZEO'}, 'import': {'NEO', 'ZEO'}}
+    found = figures('commit', 'blobs', '--systems', 'server', 'zeo')
+    assert all(turn['median, ms'] > 0 for turn in found['commit'].values())
+    assert list(found['commit']) == ['server', 'zeo']
+    assert 1 <= found['blobs']['server']['written per byte'] < 3.5      # with its backup
 
 
-def test_with_tls():
-    pytest.importorskip('cryptography')
-    assert figures('--tls', '--', 'commit') == {'commit': {'NEO', 'NEO, TLS'}}
+@pytest.mark.parametrize('system', ['server', 'zeo', 'postgresql'])
+def test_the_systems_are_encrypted(modules, system):
+    if system == 'postgresql':
+        pytest.importorskip('psycopg2')
+    from benchmarks.systems import SYSTEMS
+    from benchmarks.work import open_storage
+    with SYSTEMS[system]() as peer, closing(open_storage(peer.name, peer.contact)) as storage:
+        if system == 'server':
+            assert peer.printed('summary')['security'].startswith('TLS')
+        elif system == 'zeo':
+            assert storage.sync == storage.ping
+            transport = storage._server.client.protocol.sm_protocol.transport
+            assert transport.get_extra_info('cipher')
+            assert type(storage._server.loop).__module__ == 'uvloop'
+        else:
+            connection, _ = storage._adapter.connmanager.open()
+            with closing(connection):
+                assert connection.info.ssl_in_use
 
 
 def test_against_another_checkout():
     """This one again, by another way."""
-    name = BENCH.parents[1].name
-    found = figures('--against', BENCH.parents[1], '--peers', '--', 'replicas')
-    assert found == {'replicas': {
-        'NEO', 'NEO, 2 copies', 'NEO of ' + name, 'NEO, 2 copies of ' + name}}
+    root = BENCH.parents[1]
+    found = figures('commit', '--systems', 'daemons-plain', '--against', root)
+    assert list(found['commit']) == ['daemons-plain', 'daemons-plain of ' + root.name]
 
 
-def test_the_aged_database_is_valid(modules, tmp_path):
+def test_a_release_run():
+    pytest.importorskip('psycopg2')
+    status, output, errors = run_bench('--release', '--quick', '--minutes', '0', 'random',
+                                       '--against', BENCH.parents[1])
+    assert status in (0, 1), errors         # one pair may leave a figure undecided
+    title = re.escape('| Reads in random order, objects/s |')
+    assert re.search('^%s( [\\d,]+ \\|){4}$' % title, output, re.M)
+    assert re.search('^%s server: [\\d,]+ . postgresql: ' % title, output, re.M)
+
+
+@pytest.mark.parametrize('is_mixed', [False, True])
+def test_the_aged_database_is_valid(modules, tmp_path, is_mixed):
     from benchmarks.aged import database
-    path = tmp_path / 'Data.fs'
-    contents = database.write(path, 10_000)
-    fstest.check(str(path))
-    with closing(ZODB.DB(str(path))) as db:
+    path = str(tmp_path / 'Data.fs')
+    contents = database.write(tmp_path, 5, is_mixed)
+    fstest.check(path)
+    with closing(ZODB.DB(FileStorage(path, blob_dir=str(tmp_path / 'blobs')))) as db:
         sizes = [len(record.data) for found in db.storage.iterator() for record in found]
-        assert sizes == [500] * contents.records
-        assert len(db.storage) == contents.objects == 2500
-        assert db.open().root()['links'][-1]['links'][0]['text']
+        assert len(sizes) == contents.records
+        if is_mixed:
+            assert min(sizes) < 100 and max(sizes) > 10_000
+            with db.open().get(p64(1)).open() as blob:
+                assert blob.read()
+        else:
+            assert set(sizes) == {500}
+        assert len(db.storage) == contents.objects
+        assert db.open().root()['links'][-1]['links'][0]['links']
         db.pack()
-        assert len(db.storage) == contents.objects - contents.garbage == 2300
+        assert len(db.storage) == contents.objects - contents.garbage
 
 
 @only_in_test_long
 def test_growth():
-    steps = re.findall(r'^\| (\w+) \| Time \(s\) \| \d+ \| \d+ \| [\d.]+ × \|$',
-                       bench('--growth', '2000', '4000'), re.M)
-    assert steps == ['import', 'log', 'inspect', 'path', 'dangling', 'backup', 'rebuild', 'check',
-                     'restore', 'pack']
+    steps = re.findall(r'^\| (\w+) \| Time \(s\) \| [\d.]+ \| [\d.]+ \| [\d.]+ × \|$',
+                       bench('--growth', '0.002', '0.004'), re.M)
+    assert steps == ['import', 'log', 'top', 'inspect', 'path', 'dangling', 'backup', 'restore',
+                     'rebuild', 'check', 'pack']
 
 
 @only_in_test_long
-def test_growth_of_some_jobs_beside_peers():
+def test_maintenance_on_mariadb():
     need_program('mariadbd')
-    root = BENCH.parents[1]
-    found = json.loads(bench('check', 'pack', '--growth', '2000', '--against', str(root),
-                             '--peers', 'relstorage-mysql', '--json'))['2000']
-    jobs = ['import', 'check', 'pack']
-    assert list(found) == [*jobs, *['%s of %s' % (job, root.name) for job in jobs],
-                           'import of RelStorage', 'pack of RelStorage', 'pack of FileStorage']
-    assert found['pack of RelStorage']['mariadb1']['cpu'] > 0
+    assert figures('maintenance-mariadb')['maintenance-mariadb']['mariadb']['pack: CPU'] > 0
 
 
 @only_in_test_long
 def test_restores():
     pytest.importorskip('psycopg2')
-    found = json.loads(bench('day', 'full', 'erase', '--restores', '2', '--json'))['2']
-    assert list(found['RelStorage, PostgreSQL']) == ['pg_restore']
-    figures = found['NEO, server']
-    assert len(figures) == 6 and min(figures.values()) > 0
+    found = figures('restores')['restores']
+    assert list(found) == ['server', 'postgresql', 'repozo']
+    assert len(found['server']) == 6 and min(found['server'].values()) > 0
+
+
+@only_in_test_long
+def test_failover():
+    assert min(figures('failover')['failover']['servers'].values()) > 0
 
 
 @only_in_test_long
@@ -139,30 +170,13 @@ def test_costs():
     assert len(found) == 7 and min(found.values()) > 0
 
 
-def test_the_scaling_table():
+def test_the_ratios():
     """This test starts the tool as its users do."""
-    has_links = shutil.which('cc') and can_link()
-    row = 'link-counter' if has_links else 'commit'
-    lines = subprocess.check_output([sys.executable, BENCH, '--quick', '--scaling', '--', row],
-                                    text=True, timeout=TIMEOUT).splitlines()
-    assert re.match(r'Python [\w.+]+ with(out)? PGO, ', lines[0])
-    assert lines[3].startswith('| | Storages | NEO | ZEO |')
-    assert re.fullmatch(r'\| [^|]+ \| 1 \| [\d.]+ \|( [\d.]+ \(× [\d.]+\) \|)+', lines[5])
-    if has_links:
-        assert float(re.search(r'links: ([\d.]+) ms', lines[0])[1]) >= 0.25
-
-
-def scaling(*rows):
-    """{(title, storages): {peer: [value]}}"""
-    found = json.loads(bench('--scaling', '--json', *rows))['rows']
-    return {(row['title'], row['storages']): row['passes'] for row in found}
-
-
-def test_bytes_written_for_blobs():
-    found = scaling('blobs-1m')
-    for storages in 1, 3:
-        written = found['upload of 1 MiB: written per byte and copy', storages]
-        assert written['ZEO'] == pytest.approx([1], abs=.01) and 1 <= written['NEO'][0] < 2.5
+    name = 'link-counter' if shutil.which('cc') and can_link() else 'counter'
+    lines = subprocess.check_output([sys.executable, BENCH, '--quick', name], text=True,
+                                    timeout=TIMEOUT).splitlines()
+    assert lines[0] == name + ': commits/s'
+    assert re.fullmatch(r' +zeo +[\d.]+ +server / this: [\d.]+', lines[2])
 
 
 def test_a_changed_blob_is_noticed(modules):
@@ -180,13 +194,12 @@ def test_a_changed_blob_is_noticed(modules):
 
 if 'NEO_PLONE_VENV' in os.environ:  # the installation takes minutes
     def test_real_plone():
-        assert set(scaling('plone')['Plone, cold page', 3]) >= {'NEO', 'ZEO', 'FileStorage'}
+        found = figures('plone-pages', 'plone-edits', 'plone-files')
+        assert found['plone-pages']['server']['cold, ms'] > 0
 
     def test_plone_editors():
-        found = json.loads(bench('--editors', '--json', '--peers'))
-        assert found['NEO']['edits: editors']['successes/s'] > 0
-        assert found['NEO']['visitors: pages']['failed'] == 0
-        assert found['NEO, 3 masters']['comparison']['differences'] == 0
+        found = figures('editors', 'editors-failover', '--systems', 'servers')
+        assert found['editors']['servers']['editors: successes/s'] > 0
 
 
 def test_lost_doubled_and_stale_content_is_noticed(modules):
@@ -196,38 +209,6 @@ def test_lost_doubled_and_stale_content_is_noticed(modules):
     found = differences({'kept': new, 'lost': new, 'stale': new},
                         {'kept': new, 'kept-1': new, 'stale': old})
     assert [line.partition(':')[0] for line in found] == ['kept-1', 'lost', 'stale']
-
-
-def test_the_interval_covers_differences_between_clusters(modules):
-    from benchmarks.rounds import Medians, comparison
-    ours = Medians([[speed] for speed in (94, 100, 106) for _ in range(10)], 3)
-    assert comparison('MB/s', 0, ours, Medians([[100]] * 30, 3)) == 'x 1.00 (0.86 to 1.16)'
-
-
-def test_a_check():
-    """It ends; whether NEO is slower is not for a machine that runs tests."""
-    status, output, errors = run_bench('--check', '--quick', '--rounds', '3', '--', 'commit10',
-                                       'commit100')
-    assert status in (0, 1), errors
-    assert re.search(r'^\d+ of \d+ ratios compared, \d+ worse$', output, re.M)
-
-
-def test_a_slowdown_among_noise(modules):
-    """Others disturb most of the parts of each turn, and all of some turns."""
-    from benchmarks import check
-    random = Random(1)
-
-    def turns(seconds):
-        """Of NEO; ZEO takes 2 ms."""
-        return [check.Turn({kind: [
-            part * random.uniform(1, 1.05) * (random.choice([1, 1, 3, 10]) if number else 4)
-            for _ in range(100)] for kind, part in ((check.NEO, seconds), (check.ZEO, 0.002))},
-            {check.NEO: seconds, check.ZEO: 0.002}, quiet=False) for number in range(check.TURNS)]
-    kept = {'commit: time': 2, 'commit: use of the processors': 2}
-    usual = check.ratios('commit', turns(0.001))
-    assert check.slower(usual, kept) == {} and check.unsure(usual) == []
-    assert check.unsure({'commit: time': [1.5, 2, 3]}) == ['commit: time']
-    assert set(check.slower(check.ratios('commit', turns(0.00125)), kept)) == set(kept)
 
 
 def test_a_made_up_site(modules):

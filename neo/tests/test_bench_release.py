@@ -3,7 +3,6 @@ import math
 import re
 import sys
 from random import Random
-from types import SimpleNamespace
 
 import pytest
 
@@ -12,19 +11,20 @@ from .bench import BENCH
 sys.path.insert(0, str(BENCH.parent))
 try:
     from benchmarks.exemptions import exempt_rows
-    from benchmarks.peers import BenchError
-    from benchmarks.release import page
-    from benchmarks.release.command import Comparison
+    from benchmarks.peers import ROOT, BenchError
+    from benchmarks.release import page, ratios
+    from benchmarks.release.command import RELEASE_BENCHMARKS, Comparison
     from benchmarks.release.judging import STUDENT, Verdict, judge
-    from benchmarks.release.results import NOW, PREVIOUS, Results, fingerprint
-    from benchmarks.release.tables import FAILURES, FEW_SAMPLES, RATE, TABLES, TIME
-    from benchmarks.release.trials import BENCHMARKS, SETUPS, is_compared
+    from benchmarks.release.plan import PLANNED
+    from benchmarks.release.results import Results, fingerprint
+    from benchmarks.release.tables import FAILURES, FEW_SAMPLES, GUARDS, RATE, TABLES, TIME, Side
     from benchmarks.release.verdicts import findings, report
-    from benchmarks.server import NEOServer
+    from benchmarks.rounds import Benchmark, in_turns
 finally:
     sys.path.remove(str(BENCH.parent))
 
 ROWS = [row for table in TABLES for row in table.rows]
+NOW, PREVIOUS = Side('daemons-plain'), Side('daemons-plain', is_previous=True)
 EXEMPTIONS = """
 ["3.0"]
 "From a FileStorage with blobs" = "Each blob is verified."
@@ -84,18 +84,19 @@ def test_an_exemption_needs_a_reason_and_holds_against_one_release(tmp_path):
 def measured_moves(name, seconds, pairs):
     results = Results(None, 'code')
     for number in range(pairs):
-        results.add(name, 'one', {NOW: {'time': seconds + number / 100}, PREVIOUS: {'time': 1.0}})
+        results.add(name, {NOW: {'time': seconds + number / 100}, PREVIOUS: {'time': 1.0}})
     return results
 
 
 @pytest.mark.parametrize('name, seconds, pairs, status, message', [
     ('move-cluster', 0.5, 1, 0, 'release: nothing'),
-    ('move-cluster', 2.0, 10, 1, 'release: "From another cluster"'),
-    ('move-cluster', 2.0, 9, 1, 'before these were decided: "From another cluster"'),
+    ('move-cluster', 2.0, 5, 1, 'release: "From another cluster"'),
+    ('move-cluster', 2.0, 4, 1, 'before these were decided: "From another cluster"'),
     ('move-file-path-blobs', 2.0, 1, 0, 'exempt')])
 def test_the_exit_status(name, seconds, pairs, status, message, capsys):
     results = measured_moves(name, seconds, pairs)
-    assert report(findings([name], results, {'From a FileStorage with blobs'})) == status
+    found = findings(RELEASE_BENCHMARKS, results, {'From a FileStorage with blobs'})
+    assert report(found) == status
     assert message in capsys.readouterr().out
 
 
@@ -104,12 +105,12 @@ def test_a_run_continues_only_for_the_same_product(tmp_path):
         return Results(tmp_path / 'speed.json', fingerprint(tmp_path))
 
     (tmp_path / 'neo' / 'tests').mkdir(parents=True)
-    opened().add('commit', 'one', {NOW: {'ms': 1}})
+    opened().add('commit', {NOW: {'ms': 1}})
     (tmp_path / 'CHANGES').write_text('more')
     (tmp_path / 'neo' / 'tests' / 'test_new.py').write_text('pass')
-    assert opened().turns('commit', 'one') == [{NOW: {'ms': 1}}]
+    assert opened().rounds('commit', NOW) == [{NOW: {'ms': 1}}]
     (tmp_path / 'neo' / 'new.py').write_text('pass')
-    assert opened().turns('commit', 'one') == []
+    assert opened().rounds('commit', NOW) == []
 
 
 def test_a_second_try_does_not_clear_a_failed_turn(tmp_path):
@@ -117,13 +118,13 @@ def test_a_second_try_does_not_clear_a_failed_turn(tmp_path):
     Results(path, 'code').save(failure='the restored history differs')
     with pytest.raises(BenchError, match='the restored history differs'):
         Results(path, 'code')
-    assert Results(path, 'corrected code').turns('commit', 'one') == []
+    assert Results(path, 'corrected code').rounds('commit') == []
 
 
-def test_each_benchmark_has_rows_with_titles_of_their_own():
-    assert {row.benchmark for row in ROWS} == set(BENCHMARKS)
-    assert len({row.title for row in ROWS}) == len(ROWS)
-    assert {benchmark.most for benchmark in BENCHMARKS.values()} <= set(STUDENT)
+def test_each_row_has_a_benchmark_and_a_title_of_its_own():
+    assert set(RELEASE_BENCHMARKS) == PLANNED
+    rows = {*ROWS, *(guard.row for guard in GUARDS)}
+    assert len({row.title for row in rows}) == len(rows)
 
 
 def test_the_previous_release_is_a_part_of_the_fingerprint(tmp_path):
@@ -140,66 +141,83 @@ def test_more_pairs_show_a_smaller_slowdown():
     assert judge([1.05, 1.4] * 5, TIME, 10) is Verdict.WORSE        # t is 4
 
 
-class RecordingServers:
-    """Only the single storage of the checkout `slow` has half the usual rate."""
+class Machine:
+    """Stands in for the servers, and has the given rate for each turn."""
 
-    def __init__(self, slow):
-        self._slow = slow
+    def __init__(self, rate):
+        self._rate = rate
         self._starts = 0
-        self.turns = []         # of single storages: the checkout, and which servers it had
+        self.turns = []         # the kind of each, and which servers it had
 
     def keep(self, kinds):
         self._starts += not kinds
 
-    def round(self, workload, kind, scale, seconds):
-        if getattr(kind, 'storages', None) != 1 or issubclass(kind, NEOServer):
-            return [100.0]
-        self.turns.append((kind.root, self._starts))
-        return [50.0 if kind.root == self._slow else 100.0]
+    def turn(self, kind, shared):
+        self.turns.append((kind, self._starts))
+        return {'objects/s': self._rate(kind, self._starts)}
+
+    def comparison(self, name, previous, results, exempt=()):
+        benchmarks = {name: Benchmark(in_turns(self.turn), ())}
+        return Comparison(benchmarks, ROOT, previous, results, self, exempt)
+
+
+def half_of_the_previous(kind, starts):
+    return 50.0 if kind.root == ROOT else 100.0
 
 
 @pytest.mark.parametrize('minutes, pairs, verdict', [
-    (10, 10, Verdict.WORSE), (0, 2, Verdict.SUSPECT)])
+    (10, 10, Verdict.WORSE), (0, 1, Verdict.SUSPECT)])
 def test_a_suspect_gets_alternating_pairs_on_new_servers(minutes, pairs, verdict, tmp_path):
-    now, previous = tmp_path / 'now', tmp_path / 'previous'
-    servers = RecordingServers(slow=now)
-    comparison = Comparison(['commit100'], {NOW: now, PREVIOUS: previous}, Results(None, 'code'),
-                            SimpleNamespace(servers=servers))
+    machine = Machine(half_of_the_previous)
+    comparison = machine.comparison('commit100', tmp_path, Results(None, 'code'))
     comparison.run(minutes)
-    found = {it.cell.setup: (len(it.pairs), it.verdict) for it in comparison.findings()}
-    assert found == {'one': (pairs, verdict), 'three': (2, Verdict.FINE)}
-    assert [root for root, _ in servers.turns[:4]] == [now, previous, previous, now]
-    assert len(set(servers.turns)) == 2 * pairs
-
-
-@pytest.mark.parametrize('program, pairs', [('neomaster', None), ('neoserver', 2)])
-def test_a_server_is_compared_only_with_a_release_that_has_one(program, pairs, tmp_path):
-    (tmp_path / program).touch()
-    results = Results(None, 'code')
-    comparison = Comparison(['commit100'], {NOW: tmp_path / 'now', PREVIOUS: tmp_path}, results,
-                            SimpleNamespace(servers=RecordingServers(slow=None)))
-    comparison.run(minutes=0)
-    assert len(results.turns('commit100', 'server')) == 2
-    assert {it.cell.setup: len(it.pairs) for it in comparison.findings()}.get('server') == pairs
-
-
-def test_all_other_setups_of_neo_are_compared(tmp_path):
-    compared = {setup for setup in SETUPS if is_compared(setup, tmp_path)}
-    assert compared == {'one', 'three', 'twelve', 'tls', 'mariadb'}
+    assert [(len(it.pairs), it.verdict) for it in comparison.findings()] == [(pairs, verdict)]
+    roots = [kind.root for kind, _ in machine.turns]
+    assert roots == ([tmp_path, ROOT, ROOT, tmp_path] * 5)[:2 * pairs]
+    assert len(set(machine.turns)) == 2 * pairs
 
 
 def test_an_exempt_row_gets_no_further_pairs(tmp_path):
-    now = tmp_path / 'now'
-    comparison = Comparison(['commit100'], {NOW: now, PREVIOUS: tmp_path}, Results(None, 'code'),
-                            SimpleNamespace(servers=RecordingServers(slow=now)),
-                            exempt={'Commits of 100 objects, objects/s'})
+    comparison = Machine(half_of_the_previous).comparison(
+        'commit100', tmp_path, Results(None, 'code'), {'Commits of 100 objects, objects/s'})
     comparison.run(minutes=10)
-    assert [len(it.pairs) for it in comparison.findings()] == [2, 2]
+    assert [len(it.pairs) for it in comparison.findings()] == [1]
     assert report(comparison.findings()) == 0
 
 
-def test_the_page_has_exactly_the_rows_that_are_compared():
-    text = (BENCH.parents[1] / 'docs' / 'speed.md').read_text()
+def drifting(kind, starts):
+    """The machine gets faster with each pass, and RelStorage is always half as fast."""
+    return 100.0 * starts * (1 if kind.name.startswith('RelStorage') else 2)
+
+
+def test_figures_are_medians_and_ratios_are_taken_within_a_round(tmp_path):
+    results = Results(None, 'code')
+    Machine(drifting).comparison('random', tmp_path, results).run(minutes=10)
+    table, = [table for table in TABLES if 'random' in {row.benchmark for row in table.rows}]
+    rows = [row for row in table.rows if row.benchmark == 'random']
+    assert page.markdown(table, rows, results).endswith(' | 600 (200–1000) | 300 (100–500) |\n')
+    assert list(ratios.lines(['random'], results))[-1].endswith(' (100–500) | 2.00 | 2.00 |')
+
+
+def test_an_interrupted_run_continues_with_a_whole_round(tmp_path):
+    def interrupted(kind, starts):
+        if starts == 3 and kind.name.startswith('ZEO'):
+            raise BenchError('ZEO has ended')
+        return 100.0
+
+    path = tmp_path / 'speed.json'
+    with pytest.raises(BenchError, match='ZEO has ended'):
+        Machine(interrupted).comparison('random', tmp_path, Results(path, 'code')).run(10)
+    machine = Machine(drifting)
+    machine.comparison('random', tmp_path, Results(path, 'code')).run(10)
+    assert len(machine.turns) == 3 * 4
+
+
+def test_the_page_has_exactly_the_rows_that_are_measured():
+    # The text for new tables waits there until a run has figures for them.
+    draft = BENCH.parent / 'benchmarks' / 'release' / 'speed.md'
+    text = (draft if draft.exists() else ROOT / 'docs' / 'speed.md').read_text()
+    page.check(text)
     tables = ''.join(page.MEASURED_TABLE.findall(text))
     assert re.findall(r'^\| ([^|]+) \|', tables, re.M) == [row.title for row in ROWS]
     other_tables = re.findall(r'^\|.*', page.MEASURED_TABLE.sub('', text), re.M)

@@ -1,59 +1,71 @@
 """Runs benchmarks on some systems in turns, and prints the ratios of the first to the others."""
-import os
+import json
 from argparse import Namespace
-from functools import partial
-from statistics import median
+from pathlib import Path
 
+from .catalog import BENCHMARKS
 from .checkouts import compile_modules
 from .peers import ROOT
-from .release import trials
-from .release.trials import Benchmark, Figures, Shared
-from .rounds import figure
+from .rounds import Figures, Kind, Shared, with_range
 from .systems import is_neo, kind_of
 
-BENCHMARKS = trials.BENCHMARKS | {
-    'random8': trials.scaling_row('random8'),
-    'bulk': Benchmark(partial(trials.run_maintenance, trials.SQLITE_RECORDS,
-                              ['import', 'restore', 'rebuild']), (), 1, 5),
-    'editors': Benchmark(partial(trials.run_editors, ['edits']), (), 1, 5)}
-
-
-def with_range(values: list[float]) -> str:
-    return '%s (%s–%s)' % (figure(median(values)), figure(min(values)), figure(max(values)))
+Turns = dict[str, list[Figures]]        # by side
 
 
 def compare(options: Namespace) -> None:
-    sides = {}
-    for system in options.systems:
-        sides[system] = system, ROOT
-        if options.against and is_neo(system):
-            sides['%s of %s' % (system, options.against.name)] = system, options.against
-    for root in {root for _, root in sides.values()}:
-        compile_modules(root)
-    rounds = options.rounds or 5
-    with Shared() as shared:
+    root = options.measure or ROOT
+    for tree in root, *options.checkouts:
+        compile_modules(tree)
+    results = {}
+    with Shared(options.scale, options.profiler, options.logs) as shared:
         for name in options.workloads:
-            benchmark = BENCHMARKS[name]
-            found: dict[str, list[Figures]] = {side: [] for side in sides}
-            for number in range(rounds):
-                if number * options.clusters // rounds != (number - 1) * options.clusters // rounds:
-                    shared.servers.keep(())
-                for side in list(sides)[::-1 if number % 2 else 1]:
-                    os.sync()
-                    kind = kind_of(*sides[side], benchmark.surroundings)
-                    found[side].append(benchmark.measure(kind, shared))
-            _show(found)
+            kinds = _sides(name, options.systems, root, options.checkouts)
+            results[name] = _measure(name, kinds, options.rounds, options.clusters, shared)
+            if not options.json:
+                _show(name, results[name])
+    if options.json:
+        print(json.dumps(results, indent=2))
 
 
-def _show(found: dict[str, list[Figures]]) -> None:
-    first, ours = next(iter(found.items()))
-    for title in ours[0]:
-        print(title)
-        for side, theirs in found.items():
-            if title not in theirs[0]:
+def _sides(name: str, systems: list[str] | None, root: Path, others: list[Path]) -> dict[str, Kind]:
+    benchmark = BENCHMARKS[name]
+    kinds = {}
+    for system in systems or benchmark.systems:
+        kinds[system] = kind_of(system, root, benchmark.surroundings)
+        if is_neo(system):
+            for other in others:
+                side = '%s of %s' % (system, other.name)
+                kinds[side] = kind_of(system, other, benchmark.surroundings)
+    return kinds
+
+
+def _measure(name: str, kinds: dict[str, Kind], rounds: int, clusters: int,
+             shared: Shared) -> Turns:
+    turns: Turns = {side: [] for side in kinds}
+    # Two clusters of the same code can differ in speed for their whole life.
+    restarts = {rounds * cluster // clusters for cluster in range(clusters)} - {0}
+    for number in range(rounds):
+        if number in restarts:
+            shared.keep(())
+        for side, figures in BENCHMARKS[name].round(number, kinds, shared).items():
+            turns[side].append(figures)
+    return turns
+
+
+def _show(name: str, turns: Turns) -> None:
+    first, ours = next(iter(turns.items()))
+    for title in _common_titles(ours):
+        print('%s: %s' % (name, title))
+        for side, theirs in turns.items():
+            if title not in _common_titles(theirs):
                 continue
-            line = '    %-28s %-26s' % (side, with_range([turn[title] for turn in theirs]))
-            if side != first and all(turn[title] for turn in theirs):
-                ratios = [one[title] / other[title] for one, other in zip(ours, theirs)]
+            values = [turn[title] for turn in theirs]
+            line = '    %-28s %-26s' % (side, with_range(values))
+            if side != first and all(values):
+                ratios = [turn[title] / value for turn, value in zip(ours, values, strict=True)]
                 line += ' %s / this: %s' % (first, with_range(ratios))
             print(line.rstrip(), flush=True)
+
+
+def _common_titles(turns: list[Figures]) -> list[str]:
+    return [title for title in turns[0] if all(title in turn for turn in turns)]

@@ -14,7 +14,6 @@ import threading
 import time
 from collections import defaultdict
 from contextlib import contextmanager, nullcontext, suppress
-from functools import cache
 from importlib.util import find_spec
 from itertools import count
 from pathlib import Path
@@ -29,7 +28,7 @@ from neo.cluster.addresses import is_loopback  # noqa: E402
 from neo.cluster.table.partition_table import PartitionTable  # noqa: E402
 from neo.local.cluster import LocalCluster  # noqa: E402
 from neo.local.ports import Port  # noqa: E402
-from neo.local.process import Child, poll  # noqa: E402
+from neo.local.process import Child  # noqa: E402
 from neo.protocol.types import NodeState  # noqa: E402
 from neo.runtime.ask import NoAnswer  # noqa: E402
 from neo.tests.servers.mariadb import MariaDB  # noqa: E402
@@ -188,11 +187,14 @@ class Peer:
         if self.late:
             raise TooSlow('%s takes longer than %.0f s' % (self.name, seconds))
 
-    def forget_clients(self):
-        """After a failure, go on with new ones."""
-        self.kill_clients()
-        self.workers.clear()
-        self.late = False
+    def new_complaints(self):
+        """Return the lines that its clients have logged since the last call."""
+        lines = []
+        for client in self.clients:
+            logged = client.log.read_text(errors='replace').splitlines()
+            lines += logged[client.lines_seen:]
+            client.lines_seen = len(logged)
+        return lines
 
     def kill_clients(self):
         for client in list(self.clients):
@@ -236,11 +238,6 @@ class Peer:
             worker.client.wait()
         self.workers.clear()
 
-    def copy(self, path):
-        """Bring a FileStorage there, as users of this peer would: by a new process."""
-        self.dismiss()
-        self.ask('copy', path)
-
     def _client(self, *command):
         if self.late:
             raise BenchError('there is no time left')
@@ -249,6 +246,8 @@ class Peer:
             client = launch.popen(command, cwd=self.dir, text=True, stderr=log,
                                   stdin=subprocess.PIPE, stdout=subprocess.PIPE,
                                   env={**os.environ, 'NEO_BENCH_ROOT': str(self.root)})
+        client.log = Path(errors)
+        client.lines_seen = 0
         client.errors = lambda: Path(errors).read_text(errors='replace')[-2000:]
         self.clients.append(client)
         if self.profiler:
@@ -311,11 +310,6 @@ def local_spawn():
 
 class WatchedCluster(LocalCluster):
 
-    def primary(self):
-        found = self.describe()
-        name, = [info.name for info in found.nodes if info.id == found.primary]
-        return next(daemon for daemon in self.master_daemons if daemon.name == name)
-
     def is_complete(self):
         """All nodes are there, and all cells up to date."""
         try:
@@ -328,11 +322,6 @@ class WatchedCluster(LocalCluster):
                 == len(self.master_daemons) + len(self.storages)
                 and found.table is not None
                 and not PartitionTable.unpack(found.table).out_of_date)
-
-    def wait_complete(self):
-        if not poll(self.is_complete, COMPLETE_WITHIN, 0.02):
-            raise BenchError('the cluster does not get well:\n%s' % '\n'.join(
-                '%s: %s' % (daemon.name, daemon.tail()) for daemon in self.daemons))
 
 
 def as_options(files):
@@ -362,10 +351,8 @@ class NEO(Peer):
     """One master and storages on SQLite."""
 
     name = 'NEO'
-    masters = 1
     storages, replicas = 1, 0
     databases = cluster = None
-    knows_no_check = True
 
     @property
     def tls(self):
@@ -380,7 +367,7 @@ class NEO(Peer):
         cluster = self.cluster = Cluster(
             self.root, self.dir, self.storages, self.replicas, DEFAULT_PARTITIONS, 'bench',
             self.host, databases=self.databases, tls=self.tls, on_storage_host=self.on_storage_host,
-            storage_options=('--bind', self.storage_host), masters=self.masters)
+            storage_options=('--bind', self.storage_host))
         self.address = cluster.masters
         cluster.start()
         cluster.wait_running()
@@ -398,57 +385,19 @@ class NEO(Peer):
             self.cluster.close()
         super().stop()
 
-    def copy(self, path):
-        command = [sys.executable, str(self.root / 'neomigrate')]
-        client = self._client(*command, '-s', path, '-d', self.address, '-c', 'bench',
-                              *(['--no-check'] if self.knows_no_check else []),
-                              *as_options(self.tls))
-        client.communicate()
-        if client.returncode:
-            raise BenchError('neomigrate failed:\n%s' % client.errors())
-
-
-class NEONotAhead(NEO):
-    """With clients that do not read ahead; see work.py."""
-
-    name = 'NEO, not ahead'
-
-
-class NEOTLS(NEO):
-
-    name = 'NEO, TLS'
-    is_encrypted = True
-
-
-class NEO2(NEO):
-    """Two storages, each with everything."""
-
-    name = 'NEO, 2 copies'
-    storages, replicas = 2, 1
-
-
-@cache
-def offers(root, command, option):
-    """Return whether a command of this checkout has the option."""
-    return option in launch.run([sys.executable, str(root / command), '--help'],
-                                capture_output=True, text=True).stdout
-
 
 def of_checkout(root, kind):
     """The same kind of peer, of another checkout."""
-    # What others do not do is not measured; a checkout may be older than that.
-    return type(kind.__name__, (kind,), {
-        'name': '%s of %s' % (kind.name, root.name), 'root': root,
-        'knows_no_check': offers(root, 'neomigrate', '--no-check')})
+    return type(kind.__name__, (kind,), {'name': '%s of %s' % (kind.name, root.name), 'root': root})
 
 
-class InProcess(Peer):
-    """A FileStorage in the client's process; `address` is its path."""
+class Repozo(Peer):
+    """It works on the files of a FileStorage, and has no servers."""
 
-    name = 'FileStorage'
+    name = 'repozo'
 
     def start(self):
-        self.address = os.path.join(self.dir, 'Data.fs')
+        pass
 
 
 class ZEO(Peer):
@@ -508,35 +457,6 @@ class NEOMySQL(NEO):
         self.server.close()
 
 
-class RelStorageSQLite(Peer):
-    """It has no servers; `address` is its folder."""
-
-    name = 'RelStorage, SQLite'
-
-    def start(self):
-        self.address = self.dir
-
-
-class RelStorageMySQL(Peer):
-    """`address` is the socket of the server."""
-
-    name = 'RelStorage, MariaDB'
-    # For later ones it writes what only MySQL understands.
-    version_option = '--version=5.7.40-MariaDB'
-
-    def start(self):
-        self.server = Server(os.path.join(self.dir, 'mariadb'), self.version_option).__enter__()
-        self.server.execute('CREATE DATABASE bench')
-        self.address = str(self.server.socket)
-
-    def processes(self):
-        return [self.server]
-
-    def stop(self):
-        super().stop()
-        self.server.close()
-
-
 class RelStoragePostgreSQL(Peer):
     """`address` is the directory of the server's socket, or HOST:PORT with TLS or a network."""
 
@@ -565,11 +485,6 @@ class RelStoragePostgreSQL(Peer):
         if self.port is not None:
             self.port.close()
         super().stop()
-
-
-PEERS = {'zeo': ZEO, 'neo-mysql': NEOMySQL, 'neo-tls': NEOTLS,
-         'relstorage-sqlite': RelStorageSQLite, 'relstorage-mysql': RelStorageMySQL,
-         'relstorage-postgresql': RelStoragePostgreSQL}
 
 
 class Profiler:

@@ -1,4 +1,4 @@
-"""The applications of `tools/bench --restores`.  See work.py: the suffix `_blobs` gives each of
+"""The applications of the benchmark `restores`.  See work.py: the suffix `_blobs` gives each of
 them an empty blob cache."""
 import json
 import select
@@ -39,11 +39,6 @@ def serve_with_blobs(work: Any) -> None:
     sys.stdin.readline()
     print(json.dumps(state_of(work.connection)), flush=True)
     sys.stdin.readline()
-
-
-def pack_with_blobs(work: Any) -> None:
-    work.open()
-    work.db.pack()
 
 
 def last_tid(work: Any) -> str:

@@ -1,130 +1,130 @@
-"""The rounds of tools/bench: which servers run, in what order, and when to stop."""
-import math
+"""What a benchmark is, and how its systems take turns.
+
+A *turn* measures one system.  In a *round*, each system has a turn.  Only figures of the same round
+are compared, since the speed of a shared machine drifts.
+"""
 import os
-import statistics
-import tempfile
-from collections.abc import Collection
-from typing import Any, Self
+import sys
+from collections.abc import Callable, Collection, Sequence
+from contextlib import AbstractContextManager, ExitStack
+from pathlib import Path
+from statistics import median
+from typing import Any, NamedTuple
 
 from .peers import BenchError, Peer, Profiler
-from .work import make_file
-from .workloads import Scale, Workload
 
-ENOUGH = 600                # seconds that no round of a peer should take
-# Student's t for a 95 % confidence interval, from 3 clusters on.
-STUDENT = 4.30, 3.18, 2.78, 2.57, 2.45, 2.36, 2.31, 2.26
+Kind = type[Peer]
+Figures = dict[str, float]          # by title
+LONGEST_TURN = 300                  # seconds
 
 
-class Servers:
-    """The servers of each peer, reused across workloads, and the files to import.  `worked` is the
-    CPU time of the last round, in seconds."""
+class TurnFailed(BenchError):
 
-    def __init__(self, profiler: Profiler | None = None) -> None:
-        self._profiler = profiler
-        self._running: dict[type[Peer], Peer] = {}
-        self._folder = tempfile.TemporaryDirectory(prefix='bench-')
-        self.folder = self._folder.name
+    def __init__(self, kind: Kind, error: BenchError) -> None:
+        super().__init__('%s: %s' % (kind.name, error))
+        self.kind = kind
 
-    def __enter__(self) -> Self:
-        return self
 
-    def __exit__(self, *error: Any) -> None:
-        self.keep(())
-        self._folder.cleanup()
+class Scale(NamedTuple):
+    """The factor for the counts, sizes and durations of a turn."""
+    factor: float = 1
 
-    def of(self, kind: type[Peer]) -> Peer:
-        if kind not in self._running:
-            self._running[kind] = kind(self._profiler).__enter__()
-        return self._running[kind]
+    def __call__(self, count: int) -> int:
+        return max(1, round(count * self.factor))
 
-    def keep(self, kinds: Collection[type[Peer]]) -> None:
-        """Stop the servers of all other peers."""
+
+Workload = Callable[[Any, Scale], Figures]      # on running servers
+
+
+class Shared(ExitStack):
+    """What several turns use: running servers, and source data that lasts for the whole run."""
+
+    def __init__(self, factor: float = 1, profiler: Profiler | None = None,
+                 logs: Path | None = None) -> None:
+        super().__init__()
+        self.scale = Scale(factor)
+        self.profiler = profiler
+        self.logs = logs
+        self._running: dict[Kind, Peer] = {}
+        self._opened: dict[object, Any] = {}
+        self.callback(self.keep, ())
+
+    def once[T](self, function: Callable[..., AbstractContextManager[T]], *arguments: object) -> T:
+        key = function, arguments
+        if key not in self._opened:
+            self._opened[key] = self.enter_context(function(*arguments))
+        opened: T = self._opened[key]
+        return opened
+
+    def keep(self, kinds: Collection[Kind]) -> None:
+        """Stop the servers of all other kinds."""
         for kind in [kind for kind in self._running if kind not in kinds]:
             self._running.pop(kind).stop()
 
-    def source(self, size: int) -> str:
-        """Return the path of a FileStorage of about this many bytes."""
-        path = os.path.join(self.folder, '%d.fs' % size)
-        if not os.path.exists(path):
-            make_file(path, size)
-        return path
-
-    def round(self, workload: Workload, kind: type[Peer], scale: Scale,
-              seconds: float = ENOUGH) -> list[float]:
-        """Return the figures of one round of one peer.  Raise TooSlow if it takes too long."""
-        args = [self.source(scale(workload.file))] if workload.file else []
-        if workload.file:
-            with kind(self._profiler) as peer:
-                return self._run(workload, peer, seconds, scale, *args)
-        peer = self.of(kind)
-        try:
-            return self._run(workload, peer, seconds, scale, *args)
-        except BenchError:
-            peer.forget_clients()
-            raise
-
-    def _run(self, workload: Workload, peer: Peer, seconds: float, *args: Any) -> list[float]:
-        before = peer.worked()
-        with peer.limit(seconds):
-            figures: list[float] = workload.run(peer, *args)
-            self.worked = peer.worked() - before
-        peer.wait_for_backup()          # it would slow down the next round
+    def run(self, workload: Workload, kind: Kind) -> Figures:
+        """Run a turn on the servers of this kind, which stay for the next one."""
+        peer = self._running.get(kind) or self._start(kind)
+        with peer.limit(LONGEST_TURN):
+            figures = workload(peer, self.scale)
+            peer.wait_for_backup()          # it would slow down the next turn
+        # An error that a client survives may have cost time.
+        if complaints := peer.new_complaints():
+            print('The clients of %s have logged %d lines, the last: %s'
+                  % (peer.name, len(complaints), complaints[-1]), file=sys.stderr)
         return figures
 
-
-class Medians(list[float]):
-    """The median of each figure.  The `rounds` ran on `clusters` sets of servers in turn."""
-
-    def __init__(self, rounds: list[list[float]], clusters: int = 1) -> None:
-        super().__init__(statistics.median(figures) for figures in zip(*rounds))
-        self.rounds, self.clusters = rounds, clusters
-
-
-def measure(workload: Workload, kinds: list[type[Peer]], servers: Servers,
-            options: Any) -> dict[str, Medians]:
-    rounds = options.rounds or (1 if options.quick or options.profile else workload.rounds)
-    found: dict[str, list[list[float]]] = {kind.name: [] for kind in kinds}
-    clusters = min(rounds, options.clusters)
-    for number in range(rounds):
-        if number and number * clusters // rounds != (number - 1) * clusters // rounds:
-            servers.keep(())
-        for kind in reversed(kinds) if number % 2 else kinds:
-            found[kind.name].append(servers.round(workload, kind, options.scale))
-    return {name: Medians(figures, clusters) for name, figures in found.items()}
+    def _start(self, kind: Kind) -> Peer:
+        peer: Peer = kind(self.profiler).__enter__()
+        self._running[kind] = peer
+        peer.wait_for_backup()
+        peer.new_complaints()       # the first client may have had to wait for the start
+        return peer
 
 
-def times_as_fast(unit: str, one: float, other: float) -> float:
-    return other / one if unit in ('ms', 's', 'bytes') else one / other
+Turn = Callable[[Kind, Shared], Figures]
+Round = Callable[[Sequence[Kind], Shared], list[Figures]]
 
 
-def comparison(unit: str, number: int, ours: Medians, theirs: Medians) -> str:
-    """Format a speed ratio, with its 95 % confidence interval if there were enough clusters.
+class Benchmark(NamedTuple):
+    """`systems` are those that it runs on unless others are named.  `surroundings` is a mixin for
+    each of them: benchmarks with the same one share their servers."""
+    measure: Round
+    systems: tuple[str, ...]
+    surroundings: Kind | None = None
+    is_long: bool = False
 
-    Ratios are taken within each round, since the speed of a shared machine drifts.  Each cluster
-    counts once, since clusters of the same code differ by several percent for their whole life.
-    """
-    ratios: list[list[float]] = [[] for _ in range(ours.clusters)]
-    for i, (one, other) in enumerate(zip(ours.rounds, theirs.rounds)):
-        ratios[i * ours.clusters // len(ours.rounds)].append(
-            times_as_fast(unit, one[number], other[number]))
-    logs = [math.log(statistics.median(some)) for some in ratios]
-    mean = statistics.mean(logs)
-    if len(logs) < 3:
-        return 'x %.2f' % math.exp(mean)
-    error = STUDENT[:len(logs) - 2][-1] * statistics.stdev(logs) / len(logs) ** .5
-    return 'x %.2f (%.2f to %.2f)' % (
-        math.exp(mean), math.exp(mean - error), math.exp(mean + error))
+    def round[Side](self, number: int, kinds: dict[Side, Kind],
+                    shared: Shared) -> dict[Side, Figures]:
+        """Measure all sides.  Every other round has the opposite order, which cancels a drift."""
+        shared.keep(kinds.values())
+        sides = list(kinds)
+        if number % 2:
+            sides.reverse()
+        figures = self.measure([kinds[side] for side in sides], shared)
+        return dict(zip(sides, figures, strict=True))
+
+
+def in_turns(turn: Turn) -> Round:
+    def measure(kinds: Sequence[Kind], shared: Shared) -> list[Figures]:
+        found = []
+        for kind in kinds:
+            os.sync()               # or its fsyncs would wait for the writes of the previous turn
+            try:
+                found.append(turn(kind, shared))
+            except BenchError as error:
+                raise TurnFailed(kind, error) from error
+        return found
+    return measure
 
 
 def figure(value: float) -> str:
     return '%.2f' % value if value < 100 else '%.0f' % value
 
 
-def show(workload: Workload, found: dict[str, Medians], kinds: list[type[Peer]]) -> None:
-    (first, ours), *others = [(kind.name, found[kind.name]) for kind in kinds]
-    for number, (title, unit) in enumerate(workload.figures):
-        line = '%-40s %s %8s %-9s' % (title, first, figure(ours[number]), unit)
-        for name, theirs in others:
-            line += '  %s %8s  %s' % (
-                name, figure(theirs[number]), comparison(unit, number, ours, theirs))
-        print(line, flush=True)
+def with_range(values: Sequence[float], text: Callable[[float], str] = figure) -> str:
+    """Format the median, and the lowest and highest value."""
+    lowest = text(min(values))
+    highest = text(max(values))
+    if lowest == highest:
+        return lowest
+    return '%s (%s–%s)' % (text(median(values)), lowest, highest)

@@ -1,13 +1,27 @@
 """NEO as the manual installs it: one neoserver or three, with the backup on the same disk."""
+import json
 import os
 import re
 import shutil
+import signal
 import sys
+from collections.abc import Sequence
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from random import SystemRandom
+from typing import Any
 
-from .peers import COMPLETE_WITHIN, LOOPBACK, NEO, STARTED_WITHIN, STOPPED_WITHIN, BenchError
+from . import launch
+from .peers import (
+    COMPLETE_WITHIN,
+    LOOPBACK,
+    NEO,
+    STARTED_WITHIN,
+    STOPPED_WITHIN,
+    BenchError,
+    family,
+)
 
 from neo.local.ports import Port
 from neo.local.process import poll
@@ -19,6 +33,7 @@ class NEOServer(NEO):
 
     name = 'NEO, server'
     machines = 1
+    _ports: Sequence[Port] = ()
 
     def start(self) -> None:
         self._ports = [Port(self._new_host()) for _ in range(self.machines)]
@@ -93,15 +108,22 @@ class NEOServer(NEO):
         if not poll(lambda: any(self.backup.rglob(name)), COMPLETE_WITHIN):
             raise BenchError('the backup of the neoserver does not catch up')
 
+    def printed(self, topic: str) -> Any:
+        """Return what `neoctl print` reports."""
+        done = launch.run([*self.neoctl, '--json', 'print', topic], capture_output=True, text=True)
+        if done.returncode:
+            raise BenchError('neoctl print %s failed:\n%s' % (topic, done.stderr))
+        return json.loads(done.stdout)
+
     def _serve(self) -> None:
         for number in range(self.machines):
-            self._start_server(number)
+            self.start_server(number)
         for number in range(self.machines):
             log = Path(self.dir, 'server%d.log' % number)
             if not poll(partial(_is_serving, log), STARTED_WITHIN):
                 raise BenchError('the neoserver does not start:\n' + log.read_text()[-2000:])
 
-    def _start_server(self, number: int) -> None:
+    def start_server(self, number: int) -> None:
         port = self._ports[number]
         options = ['--dir', self._volume_of(number), '--bind', str(port), '--http', port.host]
         if self.machines > 1:
@@ -119,3 +141,18 @@ class ThreeServers(NEOServer):
 
     name = 'NEO, three servers'
     machines = 3
+
+    def primary(self) -> int:
+        """Return the number of the server that has the primary master."""
+        primary = self.printed('summary')['primary']
+        address, = [node['address'] for node in self.printed('node') if node['id'] == primary]
+        return self.address.split().index(address)
+
+    def kill(self, number: int) -> None:
+        """Kill all processes of a server."""
+        server, = [server for server in self.servers if server.name == 'server%d' % number]
+        for pid in family(server.pid):
+            with suppress(ProcessLookupError):
+                os.kill(pid, signal.SIGKILL)
+        server.wait()
+        self.servers.remove(server)

@@ -9,14 +9,12 @@ one of the modules *_work.py.
 import gc
 import json
 import os
-import re
 import sys
 import tempfile
 import time
 from functools import partial
 from hashlib import file_digest
 from pathlib import Path
-from random import Random
 
 sys.path.pop(0)
 sys.path.insert(0, str(Path(__file__).resolve().parents[1]))    # tools, for this package
@@ -24,23 +22,20 @@ sys.path.insert(0, os.environ.get('NEO_BENCH_ROOT') or str(Path(__file__).resolv
 
 import ZODB
 from BTrees.Length import Length
-from BTrees.OOBTree import OOBTree
 from persistent import Persistent
 from persistent.list import PersistentList
-from persistent.mapping import PersistentMapping
 from transaction import TransactionManager
+from transaction.interfaces import TransientError
 from xxhash import xxh3_64
 from ZODB.blob import Blob, is_blob_record
 from ZODB.FileStorage import FileStorage
-from ZODB.POSException import ConflictError
 from ZODB.utils import p64, u64
 
-from benchmarks import restore_work, scaling_work, site_work
+from benchmarks import load_work, restore_work, site_work
 from benchmarks.content.stopwatch import Stopwatch
 from benchmarks.credentials import Credentials
 
 SIZE = 1024             # of each object
-PAGES = 3
 WARM_UP = 5             # commits that are not counted
 
 
@@ -51,28 +46,15 @@ class Item(Persistent):
         self.data = os.urandom(SIZE)
 
 
-class Small(Persistent):
-    """An object as most are: some texts and numbers."""
-
-    def __init__(self, folder, number):
-        self.id = 'item-%d-%d' % (folder, number)
-        self.title = 'The item number %d of folder %d' % (number, folder)
-        self.numbers = list(range(20))
-
-
 def open_storage(peer, contact, **options):
     """Each transaction sees all earlier commits, with every peer: RelStorage always polls."""
     address, _, directory = contact.partition('#')
     credentials = Credentials(Path(directory)) if directory else None
     if peer.startswith('NEO'):
-        if 'not ahead' in peer:
-            options['read_ahead'] = False
         from neo.client.Storage import Storage
         if credentials:
             options['secret_file'] = credentials.client_secret
         return Storage(master_nodes=address, name='bench', server_sync=True, **options)
-    if peer == 'FileStorage':
-        return FileStorage(address, **options)
     if peer.startswith('ZEO'):
         import uvloop  # noqa: F401     ZEO would silently do without it
         from ZEO.ClientStorage import ClientStorage
@@ -83,21 +65,10 @@ def open_storage(peer, contact, **options):
     from relstorage.options import Options
     from relstorage.storage import RelStorage
     options = Options(keep_history=True, shared_blob_dir=False, **options)
-    return RelStorage(relstorage_adapter(peer, address, credentials, options), options=options)
+    return RelStorage(relstorage_adapter(address, credentials, options), options=options)
 
 
-def relstorage_adapter(peer, address, credentials, options):
-    if peer.endswith('SQLite'):
-        from relstorage.adapters.sqlite.adapter import Sqlite3Adapter
-        return Sqlite3Adapter(address, pragmas={}, options=options)
-    if peer.endswith('MariaDB'):
-        from relstorage.adapters.mysql import MySQLAdapter
-        adapter = MySQLAdapter(options, unix_socket=address, user='root', db='bench')
-        # MariaDB takes a reference for wrong that names no column, and MySQL for nothing.
-        schema = adapter.schema
-        schema.CREATE_OBJECT_STATE_TMPL = re.sub(
-            r'REFERENCES \S+,', ',', schema.CREATE_OBJECT_STATE_TMPL)
-        return adapter
+def relstorage_adapter(address, credentials, options):
     from relstorage.adapters.postgresql import PostgreSQLAdapter
     host, _, port = address.partition(':')
     dsn = "dbname='bench' user='bench' host='%s' port='%s'" % (host, port)
@@ -109,6 +80,15 @@ def relstorage_adapter(peer, address, credentials, options):
 def saved(path):
     """What `made_once` has kept of an earlier work."""
     return json.loads(Path(path).read_text())
+
+
+def repeat(step, seconds):
+    """Return the results of calling `step` for so many seconds."""
+    end = time.perf_counter() + float(seconds)
+    results = [step()]
+    while time.perf_counter() < end:
+        results.append(step())
+    return results
 
 
 class Work:
@@ -157,26 +137,35 @@ class Work:
         return time.perf_counter() - start
 
     # -- what can be asked for ----------------------------------------------------------------
-    def commits(self, count, objects):
-        """The time of each of `count` commits of so many objects."""
+    def commits(self, seconds, objects):
+        """The time of each commit of so many objects, for so many seconds."""
         self.open()
         items = self.add(int(objects))
         for _ in range(WARM_UP):
             self.commit(items)
-        return [self.commit(items) for _ in range(int(count))]
+        return repeat(partial(self.commit, items), seconds)
 
-    def together(self, count, objects):
-        """The same, beginning when a line is read: others begin at the same time.  When it has
-        ended, by the clock of the machine."""
-        self.open()
-        items = self.add(int(objects))
+    def again(self, step):
+        """Repeat a transaction after a conflict, or after the client has lost its server."""
+        while True:
+            try:
+                return step()
+            except TransientError:
+                self.manager.abort()
+
+    def with_others(self, step, seconds):
+        """Repeat a transaction from when a line is read: others begin at the same time.  The number
+        of commits, and when they have ended, by the clock of the machine."""
         for _ in range(WARM_UP):
-            self.commit(items)
-        print('"ready"', flush=True)
-        sys.stdin.readline()
-        for _ in range(int(count)):
-            self.commit(items)
-        return time.perf_counter()
+            self.again(step)
+        load_work.wait_for_start()
+        return len(repeat(partial(self.again, step), seconds)), time.perf_counter()
+
+    def together(self, seconds, objects):
+        """Commits of so many objects of its own, as `with_others`."""
+        self.open()
+        items = self.again(partial(self.add, int(objects)))
+        return self.with_others(partial(self.commit, items), seconds)
 
     def fill(self, count):
         """Make objects; gives their oids."""
@@ -185,43 +174,6 @@ class Work:
         while len(oids) < int(count):
             oids += [u64(item._p_oid) for item in self.add(500)]
         return oids[:int(count)]
-
-    def read(self, path):
-        """Objects per second, one by one, none of which this process has seen."""
-        oids = saved(path)
-        self.open(cache=len(oids) + 1000)
-        get = self.connection.get
-        start = time.perf_counter()
-        for oid in oids:
-            assert len(get(p64(oid)).data) == SIZE
-        return len(oids) / (time.perf_counter() - start)
-
-    def read_parts(self, path, size, prefetch=False):
-        """Seconds for each so many of them, none of which this process has seen."""
-        oids = [p64(oid) for oid in saved(path)]
-        self.open(cache=len(oids) + 1000)
-        get, found = self.connection.get, []
-        for number in range(0, len(oids), int(size)):
-            some = oids[number:number + int(size)]
-            start = time.perf_counter()
-            if prefetch:
-                self.connection.prefetch(some)
-            for oid in some:
-                get(oid).data                                   # noqa: B018
-            found.append(time.perf_counter() - start)
-        return found
-
-    def read_together(self, path):
-        """The same, beginning when a line is read.  When it has ended, by the clock of the machine.
-        """
-        oids = saved(path)
-        self.open(cache=len(oids) + 1000)
-        get = self.connection.get
-        print('"ready"', flush=True)
-        sys.stdin.readline()
-        for oid in oids:
-            get(p64(oid)).data                                  # noqa: B018
-        return time.perf_counter()
 
     def read_again(self, path):
         """Objects per second that are not in the connection of ZODB, but near it."""
@@ -245,69 +197,16 @@ class Work:
             assert len(self.connection.get(p64(oid)).data) == SIZE
         return len(oids) / (time.perf_counter() - start)
 
-    def pages(self):
-        """Pages as those of Plone are: a few hundred small objects in a tree, most of them lists in
-        mappings, and trees of which one path is needed."""
+    def count(self, seconds):
+        """Increments of one counter that others count with, as `with_others`."""
         self.open()
-        pages = self.connection.root()['pages'] = PersistentList()
-        for _ in range(PAGES):
-            page = PersistentMapping()
-            for i in range(20):
-                page[i] = PersistentMapping({'part-%d' % j: PersistentList(['some text', i, j])
-                                             for j in range(12)})
-            page['index'] = OOBTree({'key-%04d' % i: Small(i, i) for i in range(1000)})
-            pages.append(page)
+
+        def increment():
+            self.manager.begin()
+            self.connection.root()['counter'].change(1)
             self.manager.commit()
 
-    def read_page(self, number):
-        """Milliseconds that one takes whose objects this process has not seen."""
-        self.open()
-        page = self.connection.root()['pages'][int(number)]
-        start = time.perf_counter()
-        for i in range(20):
-            for part in page[i].values():
-                assert part[0] == 'some text'
-        for i in range(0, 1000, 50):
-            assert page['index']['key-%04d' % i].id
-        return 1000 * (time.perf_counter() - start)
-
-    def container(self, count):
-        """A large one, as those of a catalog or of a folder are."""
-        self.open()
-        items = self.connection.root()['container'] = OOBTree()
-        for number in range(int(count)):
-            items['key-%06d' % number] = Small(0, number)
-            if number % 1000 == 999:
-                self.manager.commit()
-        self.manager.commit()
-        return int(count)
-
-    def read_random(self, path, count):
-        """So many objects of the container, per second, from empty caches."""
-        last = saved(path) - 1
-        self.open()
-        items, random = self.connection.root()['container'], Random()
-        start = time.perf_counter()
-        for _ in range(int(count)):
-            assert items['key-%06d' % random.randint(0, last)].id
-        return int(count) / (time.perf_counter() - start)
-
-    def count(self, count):
-        """Increments of one counter that others count with, as `together`."""
-        self.open()
-        counter = self.connection.root()['counter']
-        print('"ready"', flush=True)
-        sys.stdin.readline()
-        for _ in range(int(count)):
-            while True:
-                try:
-                    self.manager.begin()
-                    counter.change(1)
-                    self.manager.commit()
-                    break
-                except ConflictError:
-                    self.manager.abort()
-        return time.perf_counter()
+        return self.with_others(increment, seconds)
 
     def make_counter(self):
         self.open()
@@ -346,13 +245,11 @@ class Work:
             count += len([record.data for record in transaction])
         return count / (time.perf_counter() - start)
 
-    def copy(self, path, blob_dir=None):
+    def copy_blobs(self, path, blob_dir):
         """Copy a FileStorage there."""
         source = FileStorage(path, blob_dir=blob_dir, read_only=True)
         self.storage.copyTransactionsFrom(source)
         source.close()
-
-    copy_blobs = copy       # under this name, the peer gets a blob directory
 
     def digest_with_blobs(self):
         return digest_history(self.storage)
@@ -407,22 +304,6 @@ def digest_history(storage):
     return digest.hexdigest()
 
 
-def make_file(path, size):
-    """A FileStorage of about this size, as applications make them: transactions of ten objects."""
-    manager = TransactionManager()
-    storage = FileStorage(path)
-    db = ZODB.DB(storage)
-    connection = db.open(manager)
-    while storage.getSize() < size:
-        for _ in range(100):
-            for _ in range(10):
-                connection.add(Item())
-            manager.commit()
-        connection.cacheMinimize()
-    connection.close()
-    db.close()
-
-
 def main():
     peer, address = sys.argv[1:]
     for line in iter(sys.stdin.readline, ''):
@@ -430,7 +311,7 @@ def main():
         worker = Work(peer, address, work)
         try:
             function = next((getattr(module, work) for module in (
-                site_work, scaling_work, restore_work) if hasattr(module, work)), None)
+                site_work, load_work, restore_work) if hasattr(module, work)), None)
             result = (partial(function, worker) if function else getattr(worker, work))(*args)
         finally:
             worker.close()

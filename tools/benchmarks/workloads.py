@@ -1,31 +1,49 @@
-"""The workloads of tools/bench.  Each function returns the figures of one round of one peer.
-
-`scale(count)` scales a count from a full round to this round.
-"""
+"""Reads and commits without an application.  Each workload returns the figures of one turn."""
 import json
 import os
-import statistics
 import time
 from collections.abc import Callable
+from statistics import mean, median
 from typing import Any
 
-from .peers import NEO, NEO2, NEONotAhead, Peer
-from .redundancy import until_complete
+from .content.meter import Meter
+from .peers import NEO, BenchError, Peer, Worker, worked
+from .rounds import Figures, Scale
+from .site import PAGES
 
-Scale = Callable[[int], int]
-Run = Callable[..., list[float]]
-OBJECTS = 50_000            # for a full round of reads
+OBJECTS = 20_000            # from which the reads choose
+WRITING = 3.0               # seconds: a continuous backup, which wakes up every 2 s, must take part
+BATCH = 3                   # pages: two short ones and a long one
+BLOB = 1 << 20              # bytes
 
 
-def together(peer: Peer, processes: int, *work: Any) -> float:
-    """Return the seconds that this many concurrent processes take."""
+def ready(peer: Peer, processes: int, *work: Any) -> list[Worker]:
+    """Return workers that have prepared this work, and wait for a line."""
     workers = [peer.work(*work) for _ in range(processes)]
     for worker in workers:
-        worker.hear()                       # it is ready
+        worker.hear()
+    return workers
+
+
+def rate(peer: Peer, processes: int, *work: Any) -> float:
+    """Return the operations per second of this many concurrent processes."""
+    workers = ready(peer, processes, *work)
     start = time.perf_counter()
     for worker in workers:
         worker.say()
-    return max([worker.answer() for worker in workers]) - start
+    counts, ends = zip(*[worker.answer() for worker in workers], strict=True)
+    return float(sum(counts) / (max(ends) - start))
+
+
+def beside[T](peer: Peer, neighbours: int, work: tuple[Any, ...], measure: Callable[[], T]) -> T:
+    """Return the result of `measure`, which runs while the neighbours do their work."""
+    workers = ready(peer, neighbours, *work)
+    found = measure()
+    for worker in workers:
+        worker.say()
+    for worker in workers:
+        worker.answer()
+    return found
 
 
 def made_once(peer: Peer, work: str, *args: Any) -> str:
@@ -35,142 +53,156 @@ def made_once(peer: Peer, work: str, *args: Any) -> str:
         answer = peer.ask(work, *args)
         with open(path, 'w') as file:
             json.dump(answer, file)
+        peer.wait_for_backup()      # it would run beside the measurement
     return path
 
 
-def oids(peer: Peer, scale: Scale) -> str:
-    return made_once(peer, 'fill', scale(5000))
+def objects(peer: Peer, scale: Scale) -> str:
+    return made_once(peer, 'fill', scale(OBJECTS))
+
+
+def create_root(peer: Peer) -> None:
+    """Or concurrent clients would all try at once."""
+    made_once(peer, 'fill', 1)
+
+
+def p99(times: list[float]) -> float:
+    return sorted(times)[len(times) * 99 // 100]
 
 
 # -- commits ------------------------------------------------------------------------------------
-def commit_one(peer: Peer, scale: Scale) -> list[float]:
-    times = sorted(peer.ask('commits', scale(500), 1))
-    return [1e3 * times[len(times) // 2], 1e3 * times[len(times) * 99 // 100]]
+def commit(peer: Peer, scale: Scale) -> Figures:
+    times = peer.ask('commits', WRITING * scale.factor, 1)
+    return {'median, ms': 1e3 * median(times), 'mean, ms': 1e3 * mean(times),
+            'p99, ms': 1e3 * p99(times)}
 
 
-def commit_100(peer: Peer, scale: Scale) -> list[float]:
-    times = peer.ask('commits', scale(60), 100)
-    return [100 * len(times) / sum(times)]
+def commit100(peer: Peer, scale: Scale) -> Figures:
+    return {'objects/s': 100 / mean(peer.ask('commits', WRITING * scale.factor, 100))}
 
 
-def large(peer: Peer, scale: Scale) -> list[float]:
-    return [peer.ask('large', scale(10))]
+def large(peer: Peer, scale: Scale) -> Figures:
+    return {'MB/s': peer.ask('large', scale(10))}
 
 
-def counters(peer: Peer, scale: Scale) -> list[float]:
-    count, processes = scale(100), 4
+def concurrent(peer: Peer, scale: Scale) -> Figures:
+    create_root(peer)
+    return {'commits/s': rate(peer, 8, 'together', WRITING * scale.factor, 10)}
+
+
+def counter(peer: Peer, scale: Scale) -> Figures:
     made_once(peer, 'make_counter')
-    return [processes * count / together(peer, processes, 'count', count)]
-
-
-def concurrent(peer: Peer, scale: Scale) -> list[float]:
-    count, processes = scale(150), 8
-    peer.ask('fill', 1)         # create the root, or all would try at once
-    return [processes * count / together(peer, processes, 'together', count, 10)]
+    return {'commits/s': rate(peer, 4, 'count', WRITING * scale.factor)}
 
 
 # -- reads --------------------------------------------------------------------------------------
-def reads(work: str) -> Run:
-    return lambda peer, scale: [peer.ask(work, oids(peer, scale))]
+def pages(peer: Peer, scale: Scale) -> Figures:
+    """Load a batch of new pages, and then the previous batch again."""
+    path = made_once(peer, 'make_site')
+
+    def batch(number: int) -> float:
+        if BATCH * (number + 1) > PAGES:
+            raise BenchError('the site has no unseen pages left: use fewer rounds')
+        return 1e3 * mean(peer.ask('read_site', path, *range(BATCH * number, BATCH * (number + 1))))
+
+    number = next(peer.turns[path])
+    if number == 0:
+        batch(0)
+    return {'never seen, ms': batch(number + 1), 'seen before, ms': batch(number)}
 
 
-def readers(peer: Peer, scale: Scale) -> list[float]:
-    path, processes = oids(peer, scale), 8
-    return [processes * scale(5000) / together(peer, processes, 'read_together', path)]
+def consecutive(peer: Peer, scale: Scale) -> Figures:
+    """Read the other half of the objects in each turn."""
+    count = scale(OBJECTS) // 2
+    first = next(peer.turns['consecutive']) % 2 * count
+    return {'objects/s': rate(peer, 1, 'read_cold', objects(peer, scale), count, first)}
 
 
-def misses(processes: int) -> Run:
-    """Return a workload in which each process reads a random sample of the objects."""
-    def run(peer: Peer, scale: Scale) -> list[float]:
-        count = scale(7500)
-        path = made_once(peer, 'fill', scale(OBJECTS))
-        return [processes * count / together(peer, processes, 'read_cold', path, count)]
-    return run
+def random(peer: Peer, scale: Scale) -> Figures:
+    return {'objects/s': rate(peer, 1, 'read_cold', objects(peer, scale), scale(3000))}
 
 
-def cold_pages(peer: Peer, scale: Scale) -> list[float]:
-    made_once(peer, 'pages')
-    return [statistics.median([peer.ask('read_page', number) for number in range(3)])]
+def random8(peer: Peer, scale: Scale) -> Figures:
+    return {'objects/s': rate(peer, 8, 'read_cold', objects(peer, scale), scale(1500))}
 
 
-def site(peer: Peer, scale: Scale) -> list[float]:
-    """Load the same pages in each round; every third one is long."""
-    times = peer.ask('read_site', made_once(peer, 'make_site'), *range(3 * scale(4)))
-    return [1e3 * statistics.mean(some) for some in (times[0::3] + times[1::3], times[2::3])]
+def cached(peer: Peer, scale: Scale) -> Figures:
+    return {'objects/s': peer.ask('read_again', made_once(peer, 'fill', scale(5000)))}
 
 
-def random_reads(peer: Peer, scale: Scale) -> list[float]:
-    """Read at random, so that most read-ahead is wasted."""
-    return [peer.ask('read_random', made_once(peer, 'container', 30_000), scale(5000))]
+def prefetch(peer: Peer, scale: Scale) -> Figures:
+    return {'objects/s': peer.ask('prefetch', objects(peer, scale))}
 
 
-def iterate(peer: Peer, scale: Scale) -> list[float]:
-    return [peer.ask('iterate_small', made_once(peer, 'small', scale(3000)))]
+def iterate(peer: Peer, scale: Scale) -> Figures:
+    return {'transactions/s': peer.ask('iterate_small', made_once(peer, 'small', scale(3000)))}
 
 
-# -- much at once -------------------------------------------------------------------------------
-def copy_file(peer: Peer, scale: Scale, path: str) -> list[float]:
-    start = time.perf_counter()
-    peer.copy(path)
-    return [os.path.getsize(path) / 1e6 / (time.perf_counter() - start)]
+# -- blobs --------------------------------------------------------------------------------------
+def blobs(peer: Peer, scale: Scale) -> Figures:
+    """Upload blobs, one per transaction, and download them with a new client."""
+    peer.ask('write_blobs', BLOB, 1)        # imports and the start of readers are not measured
+    peer.ask('read_blobs', BLOB, 1)
+    count = scale(150)
+    with Meter(peer) as upload:
+        sent = peer.ask('write_blobs', BLOB, count)
+    peer.wait_for_backup()
+    with Meter(peer) as download:
+        received = peer.ask('read_blobs', BLOB, count)
+    size = count * BLOB
+    return {**upload.transfer('upload', size, *sent), 'written per byte': upload.written / size,
+            **download.transfer('download', size, *received)}
 
 
-def catch_up(peer: NEO, scale: Scale) -> list[float]:
-    """Restart a storage that has missed some data, and time its catch-up."""
-    cluster, objects = peer.cluster, scale(250_000)
-    assert cluster is not None
-    storage = cluster.storages[-1]
-    storage.kill()
-    peer.ask('fill', objects)
-    return [objects * 1024 / 1e6 / until_complete(cluster, storage)]
+def reads_beside_blobs(peer: Peer, scale: Scale) -> Figures:
+    paced = 'read_paced', objects(peer, scale), scale(400)
+    times = beside(peer, 1, ('keep_uploading_blobs',), lambda: peer.ask(*paced))
+    return {'p99, ms': 1e3 * p99(times)}
 
 
-def blobs(size: int, count: int) -> Run:
-    """Return a workload that uploads and downloads `count` blobs of `size` bytes, sequentially and
-    one per transaction."""
-    def run(peer: Peer, scale: Scale) -> list[float]:
-        number = max(1, scale(count))
-        upload, _ = peer.ask('write_blobs', size, number)
-        download, _ = peer.ask('read_blobs', size, number)
-        return [size * number / 1e6 / seconds for seconds in (upload, download)]
-    return run
+# -- what a node would carry with a core of its own ---------------------------------------------
+def _per_cpu_second(peer: Peer, daemons: list[Any], processes: int, commits: int,
+                    *work: Any) -> Figures:
+    """Divide the commits by the CPU time of the busiest of these daemons.  Each process does
+    `work`, which makes that many `commits`."""
+    create_root(peer)
+    workers = ready(peer, processes, *work)
+    before = [worked(daemon) for daemon in daemons]
+    for worker in workers:
+        worker.say()
+    for worker in workers:
+        worker.hear()
+    used = max(worked(daemon) - seconds for daemon, seconds in zip(daemons, before, strict=True))
+    for worker in workers:
+        worker.say()
+        worker.answer()
+    return {'commits per CPU second': processes * commits / used}
 
 
-class Workload:
-    """`figures` are (title, unit); for times, lower is better.  `file` is the size of a FileStorage
-    to copy, into new servers in each round.  `peers` overrides the requested peers."""
-
-    def __init__(self, run: Run, rounds: int, *figures: tuple[str, str], file: int | None = None,
-                 peers: tuple[type[Peer], ...] | None = None) -> None:
-        self.run, self.rounds, self.figures = run, rounds, figures
-        self.file, self.peers = file, peers
+def _cluster_of(peer: Peer) -> Any:
+    if not isinstance(peer, NEO) or peer.cluster is None:
+        raise BenchError('this benchmark needs separate daemons, unlike those of ' + peer.name)
+    return peer.cluster
 
 
-WORKLOADS = {
-    'commit': Workload(commit_one, 5, ('commit of one object of 1 KiB, median', 'ms'),
-                       ('commit of one object of 1 KiB, p99', 'ms')),
-    'commit100': Workload(commit_100, 5, ('commits of 100 objects of 1 KiB', 'objects/s')),
-    'large': Workload(large, 3, ('commits of an object of 4 MiB', 'MB/s')),
-    'concurrent': Workload(concurrent, 5, ('8 processes commit 10 objects each', 'commits/s')),
-    'counter': Workload(counters, 3, ('4 processes increment one counter', 'commits/s')),
-    'pages': Workload(cold_pages, 5, ('a cold page of 300 objects', 'ms')),
-    'site': Workload(site, 3, ('a cold page of a site, 300 loads', 'ms'),
-                     ('a cold page of a site, 2000 loads', 'ms')),
-    'read': Workload(reads('read'), 5, ('cold reads, one by one', 'objects/s')),
-    'readers': Workload(readers, 3, ('8 processes read, cold', 'objects/s')),
-    'misses': Workload(misses(1), 5, ('cold reads in random order', 'objects/s')),
-    'misses8': Workload(misses(8), 3, ('8 processes read in random order', 'objects/s')),
-    'hot': Workload(reads('read_again'), 5, ('reads from the cache of the client', 'objects/s')),
-    'prefetch': Workload(reads('prefetch'), 5, ('prefetch of 1000 objects', 'objects/s')),
-    'iterate': Workload(iterate, 5, ('iteration, one object each', 'transactions/s')),
-    'blobs-10k': Workload(blobs(10 << 10, 200), 3, ('upload of blobs of 10 KiB', 'MB/s'),
-                          ('download of blobs of 10 KiB', 'MB/s')),
-    'blobs-1m': Workload(blobs(1 << 20, 40), 3, ('upload of blobs of 1 MiB', 'MB/s'),
-                         ('download of blobs of 1 MiB', 'MB/s')),
-    'import': Workload(copy_file, 3, ('import of a FileStorage', 'MB/s'), file=50_000_000),
-    'random': Workload(random_reads, 5, ('random reads in a large container', 'objects/s'),
-                       peers=(NEO, NEONotAhead)),
-    'replicas': Workload(commit_one, 5, ('commit of one object of 1 KiB, median', 'ms'),
-                         ('commit of one object of 1 KiB, p99', 'ms'), peers=(NEO, NEO2)),
-    'catch-up': Workload(catch_up, 3, ('catch-up of a storage', 'MB/s'), peers=(NEO2,)),
-}
+def storage_capacity(peer: Peer, scale: Scale) -> Figures:
+    threads = 4
+    count = scale(200)
+    return _per_cpu_second(peer, _cluster_of(peer).storages, 2, threads * count,
+                           'write_in_threads', threads, count, 10)
+
+
+def scattered_capacity(peer: Peer, scale: Scale) -> Figures:
+    count = scale(150)
+    return _per_cpu_second(peer, _cluster_of(peer).storages, 1, count,
+                           'edit_scattered', made_once(peer, 'fill', scale(10_000)), count)
+
+
+def primary_capacity(peer: Peer, scale: Scale) -> Figures:
+    masters = _cluster_of(peer).master_daemons
+    create_root(peer)
+    threads = 4
+    count = scale(25)
+    work = 'write_in_threads', threads, count, 0
+    return beside(peer, 2, ('keep_listening', 50),
+                  lambda: _per_cpu_second(peer, masters, 4, threads * count, *work))

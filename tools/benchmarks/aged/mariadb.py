@@ -1,4 +1,5 @@
 """MariaDB servers for the jobs on an aged database."""
+import shutil
 from pathlib import Path
 
 from ..peers import Server
@@ -38,6 +39,17 @@ class Databases:
         server = SmallServer(self._directory / f'mariadb{self._count}', self._pool)
         self.servers.append(server.__enter__())
         return str(server.database())
+
+    def remove_last(self) -> None:
+        if self._pool is not None:
+            server = self.servers.pop()
+            server.close()
+            shutil.rmtree(server.directory, ignore_errors=True)
+        for path in self._directory.glob(f'storage{self._count}.sqlite*'):
+            if path.is_dir():
+                shutil.rmtree(path)
+            else:
+                path.unlink()
 
     def close(self) -> None:
         for server in self.servers:

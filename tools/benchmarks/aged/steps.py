@@ -6,16 +6,29 @@ import sys
 import tempfile
 import time
 from collections.abc import Callable, Iterator
-from contextlib import closing, contextmanager
+from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
 from typing import Any
+from zlib import crc32
 
-from ZODB.FileStorage import FileStorage
 from ZODB.POSException import POSKeyError
 from ZODB.utils import p64, u64
 
 from .. import launch
-from ..peers import DEFAULT_PARTITIONS, LOOPBACK, BenchError, Cluster, end_with_parent
+from ..content.backups import size_of
+from ..credentials import Credentials
+from ..peers import (
+    DEFAULT_PARTITIONS,
+    LOOPBACK,
+    NEO,
+    BenchError,
+    Cluster,
+    NEOMySQL,
+    as_options,
+    end_with_parent,
+)
+from ..rounds import Kind
+from ..server import NEOServer
 from .database import SAMPLES, Contents, checksum, is_garbage
 from .mariadb import Databases
 from .meter import Meter
@@ -27,10 +40,6 @@ NAME = 'bench'
 PATIENCE = 3600                         # seconds for a single response
 SHORTEST_POLL, LONGEST_POLL = 0.05, 1.0
 PRECISION = 0.01                        # of elapsed times
-PACK_FILE = '''import sys, time, ZODB.FileStorage, ZODB.serialize
-ZODB.FileStorage.FileStorage(sys.argv[1]).pack(time.time(), ZODB.serialize.referencesf)'''
-CHECK_FILE = '''import sys, ZODB.scripts.fsrefs
-ZODB.scripts.fsrefs.main(sys.argv[1])'''
 
 
 def expect(what: str, found: object, expected: object) -> None:
@@ -70,35 +79,24 @@ def run(meter: Meter, name: str, arguments: list[object], log: Path,
         raise BenchError('%s failed:\n%s' % (name, log.read_text()[-2000:]))
 
 
-def pack_file(path: Path) -> Meter:
-    FileStorage(str(path)).close()      # saves the index, which is no part of a pack
-    script = path.with_name('pack.py')
-    script.write_text(PACK_FILE)
-    meter = Meter()
-    run(meter, 'FileStorage', [script, path], path.with_suffix('.log'))
-    return meter
-
-
-def check_file(path: Path) -> Meter:
-    """Run fsrefs, which prints nothing if no reference dangles."""
-    FileStorage(str(path)).close()      # saves the index
-    script, log = path.with_name('fsrefs.py'), path.with_suffix('.log')
-    script.write_text(CHECK_FILE)
-    meter = Meter()
-    run(meter, 'fsrefs', [script, path], log)
-    expect('the output of fsrefs', log.read_text(), '')
-    return meter
-
-
 @contextmanager
-def new_site(root: Path, profiler: Any = None, pool: int | None = None) -> Iterator['Site']:
+def new_site(kind: Kind, pool: int, profiler: Any = None) -> Iterator['Site']:
     """Run an empty cluster with one storage, and delete it afterwards.
-    With `pool`, each storage has a MariaDB server with a buffer pool of so many MiB."""
-    with tempfile.TemporaryDirectory(prefix='bench-') as folder, closing(
-            Databases(Path(folder), pool)) as databases:
-        with Cluster(root, folder, 1, 0, DEFAULT_PARTITIONS, NAME,
-                     databases=[databases.add()]) as cluster:
-            yield Site(root, cluster, databases, profiler)
+    On MariaDB, each storage has a server with a buffer pool of `pool` MiB."""
+    if not issubclass(kind, NEO) or issubclass(kind, NEOServer) or kind.storages != 1:
+        raise BenchError('these jobs need the system `daemons` or `mariadb`')
+    with ExitStack() as stack:
+        directory = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix='bench-')))
+        databases = Databases(directory, pool if issubclass(kind, NEOMySQL) else None)
+        stack.callback(databases.close)
+        tls = {}
+        if kind.is_encrypted:
+            credentials = Credentials(directory / 'credentials')
+            credentials.create()
+            tls['secret_file'] = str(credentials.secret)
+        cluster = stack.enter_context(Cluster(kind.root, directory, 1, 0, DEFAULT_PARTITIONS, NAME,
+                                              databases=[databases.add()], tls=tls))
+        yield Site(kind.root, cluster, databases, profiler)
 
 
 class Site:
@@ -113,8 +111,13 @@ class Site:
             self._profile(daemon.name, daemon)
         self._neoctl('set', 'check-every', 'never')
 
-    def migrate(self, path: Path) -> Meter:
-        return self._run('neomigrate', '-s', path, '-d', self._cluster.masters, '-c', NAME)
+    def size(self) -> int:
+        """Return the bytes of all its files."""
+        return size_of(self._cluster.directory)
+
+    def migrate(self, source: Path) -> Meter:
+        return self._run('neomigrate', '-s', source / 'Data.fs', '-b', source / 'blobs',
+                         '-d', self._cluster.masters, '-c', NAME)
 
     def backup(self, directory: Path) -> Meter:
         return self._run('neobackup', directory, '-m', self._cluster.masters, '-c', NAME)
@@ -151,6 +154,14 @@ class Site:
         self._wait(meter, self._is_ready)
         return meter
 
+    def drop_second_storage(self) -> None:
+        """Go back to one copy, and free the room of the other."""
+        self._neoctl('set', 'replicas', '0')
+        self._neoctl('drop', '-y', 'storage2')
+        self._cluster.storages.pop().kill()
+        self._databases.remove_last()
+        self._wait(Meter(), self._is_ready)
+
     def check(self) -> Meter:
         master = self._cluster.master
         start, meter = len(master.log()), self._begin()
@@ -164,7 +175,7 @@ class Site:
         return meter
 
     def verify(self, contents: Contents) -> None:
-        """Compare the number of objects and some transactions."""
+        """Compare the number of objects, and some transactions and blobs."""
         with self._client() as storage:
             expect('objects', len(storage), contents.objects)
             for tid, expected in contents.samples.items():
@@ -172,12 +183,16 @@ class Site:
                                  for transaction in storage.iterator(p64(tid), p64(tid))
                                  for record in transaction)
                 expect('the checksum of transaction %#x' % tid, found, expected)
+            for (oid, tid), expected in contents.blob_samples.items():
+                path = Path(storage.loadBlob(p64(oid), p64(tid)))
+                expect('the checksum of blob %#x' % oid, crc32(path.read_bytes()), expected)
 
     def verify_pack(self, contents: Contents) -> None:
         """Compare the counts of the pack that has just run, and what it left of some objects."""
         live = contents.objects - contents.garbage
         removed = re.findall(r'storages have removed (\d+) revisions', self._output.read_text())
-        expect('removed revisions', sum(map(int, removed)), contents.records - live)
+        if not contents.blob_samples:       # that count includes the chunks of blobs
+            expect('removed revisions', sum(map(int, removed)), contents.records - live)
         with self._client() as storage:
             expect('objects', len(storage), live)
             for oid in range(0, contents.objects, contents.objects // SAMPLES + 1):
@@ -195,8 +210,12 @@ class Site:
         self._seen.update(new)
         return new
 
-    def _client(self) -> closing[Any]:
-        return closing(Storage(self._cluster.masters, NAME, read_only=True, wait_timeout=PATIENCE))
+    @contextmanager
+    def _client(self) -> Iterator[Any]:
+        with tempfile.TemporaryDirectory(prefix='bench-') as blobs, closing(Storage(
+                self._cluster.masters, NAME, read_only=True, wait_timeout=PATIENCE, blob_dir=blobs,
+                **self._cluster.tls)) as storage:
+            yield storage
 
     def _node(self, name: str, state: int) -> str:
         """Wait until a storage is in this state, and return its id."""
@@ -225,8 +244,8 @@ class Site:
     def _run(self, program: str, *arguments: object) -> Meter:
         """Measure until the program has ended, and the cluster is ready."""
         meter = self._begin()
-        run(meter, program, [self._root / program, *arguments], self._output, self._cluster.check,
-            self._profiler)
+        command = [self._root / program, *as_options(self._cluster.tls), *arguments]
+        run(meter, program, command, self._output, self._cluster.check, self._profiler)
         self._wait(meter, self._is_ready)
         return meter
 

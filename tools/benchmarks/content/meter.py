@@ -5,8 +5,7 @@ from pathlib import Path
 from typing import Any, Self
 
 from ..peers import Peer, family, worked
-
-Titles = tuple[tuple[str, str], ...]
+from ..rounds import Figures
 
 
 def bytes_written(pid: int) -> int:
@@ -20,11 +19,10 @@ def bytes_written(pid: int) -> int:
 
 
 class Meter:
-    """After the block, `cpu` has the servers' CPU seconds, and `written` their bytes per copy."""
+    """After the block, `cpu` has the servers' CPU seconds, and `written` their bytes."""
 
     def __init__(self, peer: Peer) -> None:
         self._servers = peer.processes()
-        self._copies = 1 + getattr(peer, 'replicas', 0)
 
     def _read(self) -> tuple[float, int]:
         return (sum(worked(server) for server in self._servers),
@@ -38,14 +36,11 @@ class Meter:
     def __exit__(self, *error: Any) -> None:
         cpu, written = self._read()
         self.cpu = cpu - self._cpu
-        self.written = (written - self._written) / self._copies
+        self.written = written - self._written
 
-    def transfer(self, size: int, seconds: float, client_cpu: float) -> list[float]:
-        """Return the figures of `transfer_titles`, for `size` bytes."""
+    def transfer(self, title: str, size: int, seconds: float, client_cpu: float) -> Figures:
+        """Return the rate and the costs of moving `size` bytes."""
         megabytes = size / 1e6
-        return [megabytes / seconds, 1e3 * client_cpu / megabytes, 1e3 * self.cpu / megabytes]
-
-
-def transfer_titles(title: str) -> Titles:
-    return ((title, 'MB/s'), (title + ': client CPU per MB', 'ms'),
-            (title + ': server CPU per MB', 'ms'))
+        return {title + ', MB/s': megabytes / seconds,
+                title + ': client CPU per MB, ms': 1e3 * client_cpu / megabytes,
+                title + ': server CPU per MB, ms': 1e3 * self.cpu / megabytes}

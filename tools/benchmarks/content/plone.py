@@ -11,10 +11,11 @@ from pathlib import Path
 from statistics import median
 from typing import Any
 
-from ..peers import ROOT, InProcess, Peer, Worker, end_with_parent
-from ..workloads import Scale, Workload, made_once
+from ..peers import ROOT, Peer, Worker, end_with_parent
+from ..rounds import Figures, Scale
+from ..workloads import made_once
 from .installation import PYTHON, VENV, install
-from .meter import Meter, Titles
+from .meter import Meter
 
 SITES = VENV / 'bench-sites-2'      # count up when sites.py generates something else
 FILE = 30_000_000                   # bytes
@@ -61,9 +62,6 @@ class Zope:
     def site(self) -> Path:
         return self._generated('site')
 
-    def history(self) -> Path:
-        return self._generated('history', self.site())
-
     def editors_site(self) -> Path:
         return self._generated('editors-site', self.site())
 
@@ -96,10 +94,7 @@ class Zope:
     def measure(self, peer: Any, work: str, *numbers: int) -> list[Sample]:
         """Return the figures of each measured part of a work."""
         site, worker = self.site(), self.warm_up()
-        if not isinstance(peer, InProcess):
-            made_once(peer, 'copy_blobs', site / 'Data.fs', site / 'blobs')
-        elif not os.path.exists(peer.address):
-            shutil.copytree(site, peer.dir, dirs_exist_ok=True)
+        made_once(peer, 'copy_blobs', site / 'Data.fs', site / 'blobs')
         seed, samples = '%s-%d' % (work, next(peer.turns[work])), []
         peer.clients.append(worker.client)      # so that it is killed if it fails or is too slow
         worker.begin(work, peer.root, peer.name, peer.contact, seed, *numbers)
@@ -120,30 +115,22 @@ class WithSite(Peer):
     """Servers of their own, since the site is imported into an empty database."""
 
 
-def milliseconds(samples: list[Sample], *more: str) -> list[float]:
-    return [1e3 * median(sample[key] for sample in samples)
-            for key in ('seconds', 'client', 'servers', *more)]
+def milliseconds(title: str, samples: list[Sample]) -> Figures:
+    parts = {'seconds': '', 'client': ': Zope CPU', 'servers': ': server CPU', 'commit': ': commit'}
+    return {'%s%s, ms' % (title, part): 1e3 * median(sample[key] for sample in samples)
+            for key, part in parts.items()}
 
 
-def titles(title: str) -> Titles:
-    return tuple(('Plone, ' + title + part, 'ms') for part in ('', ': Zope CPU', ': server CPU'))
+def pages(peer: Peer, scale: Scale) -> Figures:
+    samples = ZOPE.measure(peer, 'pages', scale(3))
+    return milliseconds('cold', samples[0::2]) | milliseconds('warm', samples[1::2])
 
 
-def pages(peer: Peer, scale: Scale) -> list[float]:
-    samples = ZOPE.measure(peer, 'pages', scale(25))
-    return milliseconds(samples[0::2]) + milliseconds(samples[1::2])
+def edits(peer: Peer, scale: Scale) -> Figures:
+    return milliseconds('edit', ZOPE.measure(peer, 'edits', scale(5)))
 
 
-def edits(peer: Peer, scale: Scale) -> list[float]:
-    return milliseconds(ZOPE.measure(peer, 'edits', scale(35)), 'commit')
-
-
-def files(peer: Peer, scale: Scale) -> list[float]:
-    count = scale(15)
+def files(peer: Peer, scale: Scale) -> Figures:
+    count = scale(2)
     samples = ZOPE.measure(peer, 'files', count, FILE)
-    return milliseconds(samples[:count]) + milliseconds(samples[count:])
-
-
-PAGES = Workload(pages, 1, *titles('cold page'), *titles('warm page'))
-EDITS = Workload(edits, 1, *titles('edit'), ('Plone, edit: its commit', 'ms'))
-FILES = Workload(files, 1, *titles('upload of 30 MB'), *titles('cold download of 30 MB'))
+    return milliseconds('upload', samples[:count]) | milliseconds('download', samples[count:])

@@ -27,9 +27,9 @@ import ZODB
 from ZODB.Connection import Connection
 
 from ..editors import server
-from ..scaling_work import wait_for_start
+from ..load_work import wait_for_start
 from .publisher import file_form, request, rest, serving, start_zope, upload
-from .sites import DOCUMENTS, make_editors_site, make_history, make_site, open_site
+from .sites import DOCUMENTS, make_editors_site, make_site, open_site
 from .stopwatch import Stopwatch
 from .texts import Texts, document
 
@@ -63,7 +63,7 @@ class TimedConnection(Connection):
 class Database(NamedTuple):
     checkout: str
     peer: str
-    address: str
+    contact: str
 
     @contextmanager
     def client(self) -> Iterator[None]:
@@ -73,9 +73,7 @@ class Database(NamedTuple):
         import neo
         assert Path(neo.__file__).parents[1] == Path(self.checkout), neo.__file__
         with tempfile.TemporaryDirectory(dir='.') as blobs:
-            storage = (open_site(Path(self.address).parent) if self.peer == 'FileStorage'
-                       else open_storage(self.peer, self.address, blob_dir=blobs))
-            with serving(storage):
+            with serving(open_storage(self.peer, self.contact, blob_dir=blobs)):
                 yield
 
 
@@ -215,8 +213,7 @@ def warm_up(site: Path) -> None:
     gc.freeze()
 
 
-GENERATORS: dict[str, Callable[..., None]] = {
-    'site': make_site, 'history': make_history, 'editors-site': make_editors_site}
+GENERATORS: dict[str, Callable[..., None]] = {'site': make_site, 'editors-site': make_editors_site}
 WORKS: dict[str, Callable[..., None]] = {
     'pages': pages, 'edits': edits, 'files': files, 'import': import_batches,
     'inventory': inventory}
@@ -231,15 +228,15 @@ def main() -> None:
         if work == 'warm-up':
             warm_up(Path(*args))
         elif work == 'start-zopes':
-            checkout, peer, address, directory, count = args
-            start_zopes(Database(checkout, peer, address), directory, int(count))
+            checkout, peer, contact, directory, count = args
+            start_zopes(Database(checkout, peer, contact), directory, int(count))
         elif work == 'stop-zopes':
             stop_zopes()
         elif work in GENERATORS:
             join(fork(GENERATORS[work], *map(Path, args)))
         else:
-            checkout, peer, address, seed, *numbers = args
-            join(fork(WORKS[work], Database(checkout, peer, address), seed, *map(int, numbers)))
+            checkout, peer, contact, seed, *numbers = args
+            join(fork(WORKS[work], Database(checkout, peer, contact), seed, *map(int, numbers)))
         print('null', flush=True)
 
 

@@ -1,5 +1,4 @@
 """Generates Plone sites, each a directory with Data.fs and blobs.  Runs in Plone's environment."""
-import io
 import json
 import shutil
 from pathlib import Path
@@ -9,19 +8,16 @@ import transaction
 import Zope2
 from AccessControl.SecurityManagement import newSecurityManager, noSecurityManager
 from OFS.Application import AppInitializer, Application
-from PIL import Image
 from Testing.makerequest import makerequest
 from ZODB.FileStorage import FileStorage
 from zope.component.hooks import setSite
 from zope.globalrequest import clearRequest, setRequest
 
 from ..editors import content
-from .publisher import SITE, USER, file_form, request, rest, serving, upload
+from .publisher import SITE, USER, rest, serving
 from .texts import Texts, document
 
 DOCUMENTS = 100
-HISTORY = 100_000_000       # bytes of its Data.fs
-PICTURE = 640, 480
 PROFILES = ('plone.app.contenttypes:default', 'plonetheme.barceloneta:default',
             'plone.restapi:default')
 
@@ -93,21 +89,3 @@ def make_editors_site(directory: Path, site: Path) -> None:
         db.storage.pack_keep_old = False
         db.pack()
         (directory / 'content.json').write_text(json.dumps(inventory()['content']))
-
-
-def make_history(directory: Path, site: Path) -> None:
-    """Copy a site and work on it: for six edits, add two documents, a picture and a file."""
-    texts = Texts('history')
-    random = texts.random
-    shutil.copytree(site, directory)
-    with serving(open_site(directory)) as db:
-        while (size := db.getSize()) < HISTORY:
-            for number in random.sample(range(DOCUMENTS), 6):
-                rest('PATCH', 'docs/d%d' % number, document(texts))
-            for _ in range(2):
-                rest('POST', 'docs', {'@type': 'Document', **document(texts)})
-            pixels, jpeg = random.randbytes(PICTURE[0] * PICTURE[1]), io.BytesIO()
-            Image.frombytes('L', PICTURE, pixels).save(jpeg, 'JPEG')
-            upload(file_form('%d.jpg' % size, jpeg.getvalue()))
-            request('files/%d.jpg/@@images/image/thumb' % size)
-            upload(file_form('%d.bin' % size, random.randbytes(random.randrange(1, 2_000_000))))

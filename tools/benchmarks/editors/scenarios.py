@@ -175,19 +175,15 @@ def batches(run: Run) -> Rows:
 
 
 def failover(run: Run) -> Rows:
-    """The primary and a storage are down for the second third of the requests."""
-    cluster = run.peer.cluster
-    cluster.wait_complete()
+    """Of three servers, the primary's is down for the second third of the requests."""
+    victim = run.peer.primary()
     with editing(run.site, 'failover', limit=run.requests) as load:
         load.wait_for(run.requests // 3)
-        victims = [cluster.primary(), cluster.storages[0]]
-        for victim in victims:
-            victim.kill()
+        run.peer.kill(victim)
         load.wait_for(2 * run.requests // 3)
-        cluster.start(victims)
+        run.peer.start_server(victim)
         load.wait_for(run.requests)
     yield 'editors', load.figures()
-    cluster.wait_complete()
 
 
 SCENARIOS = {'normal': normal, 'edits': edits, 'visitors': visitors, 'reading-zope': reading_zope,

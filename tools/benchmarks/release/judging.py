@@ -5,7 +5,7 @@ from statistics import mean, stdev
 from typing import NamedTuple
 
 # Student's t for a one-sided significance of 0.2 %, by the number of pairs.  The level is strict
-# because more than a hundred figures are judged.
+# because dozens of figures are judged.
 STUDENT = {5: 5.95, 10: 3.83}
 SMALLEST = 1.05             # factor that counts as a difference
 LARGEST = 2                 # and one that no noise excuses

@@ -1,11 +1,11 @@
 """Writes the measured figures into the tables of docs/speed.md."""
 import re
-from statistics import median
 
 from ..peers import BenchError
-from .results import NOW, Results
-from .tables import TABLES, Cell, Table
-from .trials import BENCHMARKS, is_neo
+from ..rounds import with_range
+from .plan import shown_rounds
+from .results import Results
+from .tables import TABLES, Column, Row, Side, Table
 
 # The other tables of the page have a title in that corner.
 MEASURED_TABLE = re.compile(r'^\| \| .*\n(?:\|.*\n)+', re.M)
@@ -25,27 +25,30 @@ def rounded(value: float) -> str:
     return '%.1f' % value if value >= 0.995 else '%.2f' % value
 
 
-def text_of(cell: Cell, results: Results) -> str:
-    # Later turns ran without the other columns, so the machine may have had another speed.
-    planned = BENCHMARKS[cell.row.benchmark].pairs
-    turns = results.turns(cell.row.benchmark, cell.setup)[:planned]
-    if not cell.is_measured or not (is_neo(cell.setup) or cell.figure in turns[0][NOW]):
+def text_of(row: Row, column: Column, results: Results) -> str:
+    if column.system in row.without:
         return MISSING
-    return rounded(median(turn[NOW][cell.figure] for turn in turns))
+    values = [turns[Side(column.system)][row.figure + column.suffix]
+              for turns in shown_rounds(row.benchmark, results)]
+    return with_range(values, rounded)
 
 
-def markdown(table: Table, results: Results) -> str:
+def markdown(table: Table, rows: list[Row], results: Results) -> str:
     lines = ['| | %s |' % ' | '.join(column.title for column in table.columns),
              '|---' * (len(table.columns) + 1) + '|']
-    for row in table.rows:
-        cells = [text_of(Cell(row, column), results) for column in table.columns]
+    for row in rows:
+        cells = [text_of(row, column, results) for column in table.columns]
         lines.append('| %s | %s |' % (row.title, ' | '.join(cells)))
     return '\n'.join(lines) + '\n'
 
 
-def updated(page: str, results: Results) -> str:
+def check(page: str) -> None:
     found = len(MEASURED_TABLE.findall(page))
     if found != len(TABLES):
         raise BenchError('the page has %d tables of figures instead of %d' % (found, len(TABLES)))
-    tables = iter(TABLES)
-    return MEASURED_TABLE.sub(lambda _: markdown(next(tables), results), page)
+
+
+def updated(page: str, results: Results) -> str:
+    check(page)
+    texts = (markdown(table, table.rows, results) for table in TABLES)
+    return MEASURED_TABLE.sub(lambda _: next(texts), page)

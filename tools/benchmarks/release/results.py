@@ -1,4 +1,4 @@
-"""The figures of each turn so far, and the file that lets a run continue."""
+"""The figures of each round so far, and the file that lets a run continue."""
 import hashlib
 import json
 import platform
@@ -6,20 +6,18 @@ import sys
 from pathlib import Path
 
 from ..peers import ROOT, BenchError
-from .trials import Figures
-
-NOW, PREVIOUS = 'now', 'previous'
+from ..rounds import Figures
+from .tables import Side
 
 
 def fingerprint(*roots: Path) -> str:
     """Identify what the figures depend on: the machine, the products and the benchmarks.
 
-    The manual, the exemptions and the rules for judging may change after a run.
+    The manual, the tables, the exemptions and the rules for judging may change after a run.
     """
     here = Path(__file__).parent
     paths = [path for path in sorted(here.parent.rglob('*.py')) if path.parent != here]
-    paths += [here / 'trials.py', here / 'command.py',
-              ROOT / 'neo' / 'setup' / 'files' / 'tested.txt']
+    paths += [here / 'command.py', ROOT / 'neo' / 'setup' / 'files' / 'tested.txt']
     for root in roots:
         paths += [path for path in sorted(root.glob('neo/**/*.py'))
                   if not path.is_relative_to(root / 'neo' / 'tests')]
@@ -35,7 +33,7 @@ class Results:
         """Continue with the file's figures if they are those of this `code`."""
         self._path = path
         self._code = code
-        self._turns: dict[str, list[dict[str, Figures]]] = {}
+        self._rounds: dict[str, list[dict[str, Figures]]] = {}
         if path is None or not path.exists():
             return
         saved = json.loads(path.read_text())
@@ -45,14 +43,17 @@ class Results:
             raise BenchError('an earlier run of this code failed. Find the cause, and then remove'
                              ' %s\n%s' % (path, saved['failure']))
         else:
-            self._turns = saved['turns']
+            self._rounds = saved['rounds']
 
-    def turns(self, benchmark: str, setup: str) -> list[dict[str, Figures]]:
-        """Return the figures of each turn, by side.  Only compared setups have PREVIOUS."""
-        return self._turns.get('%s, %s' % (benchmark, setup), [])
+    def rounds(self, benchmark: str, *sides: Side) -> list[dict[Side, Figures]]:
+        """Return the rounds in which all these sides had a turn."""
+        return [{side: turns[str(side)] for side in sides}
+                for turns in self._rounds.get(benchmark, [])
+                if all(str(side) in turns for side in sides)]
 
-    def add(self, benchmark: str, setup: str, sides: dict[str, Figures]) -> None:
-        self._turns.setdefault('%s, %s' % (benchmark, setup), []).append(sides)
+    def add(self, benchmark: str, turns: dict[Side, Figures]) -> None:
+        by_name = {str(side): figures for side, figures in turns.items()}
+        self._rounds.setdefault(benchmark, []).append(by_name)
         self.save()
 
     def save(self, failure: str = '') -> None:
@@ -61,6 +62,6 @@ class Results:
             return
         self._path.parent.mkdir(parents=True, exist_ok=True)
         new = self._path.with_name(self._path.name + '.new')
-        content = {'code': self._code, 'failure': failure, 'turns': self._turns}
+        content = {'code': self._code, 'failure': failure, 'rounds': self._rounds}
         new.write_text(json.dumps(content, indent=1))
         new.replace(self._path)

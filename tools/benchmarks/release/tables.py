@@ -1,213 +1,215 @@
-"""The tables of docs/speed.md, in the page's order: where each figure comes from.
+"""What `tools/bench --release` reports, and where each figure comes from.
 
-An exemption refers to a row by its title, so no two rows have the same.
+TABLES are those of docs/speed.md, in the page's order.  GOALS are ratios that the run prints.
+GUARDS are compared with the previous release.  The run measures whatever these three need.
 """
 from collections.abc import Iterator
 from typing import NamedTuple
 
 from .judging import Scale
-from .trials import BENCHMARKS
 
 TIME = Scale(lower_is_better=True)
 RATE = Scale(lower_is_better=False)
 FEW_SAMPLES = Scale(lower_is_better=True, noise=1.5)        # tails, and medians of a few requests
 FAILURES = Scale(lower_is_better=True, noise=1.5, floor=2)
-FAILURES_OF_TWO = FAILURES._replace(floor=1)
 SIZE = Scale(lower_is_better=True, noise=1.05)
 SHORT_COMMAND = Scale(lower_is_better=True, floor=0.5)      # its end is polled
-PAUSE_IN_MS = Scale(lower_is_better=True, noise=1.5, floor=50)
 PAUSE = Scale(lower_is_better=True, noise=1.5, floor=0.05)
 
 
+class Side(NamedTuple):
+    """A system, of this checkout or of the previous release."""
+    system: str
+    is_previous: bool = False
+
+    def __str__(self) -> str:
+        return self.system + (' of the previous release' if self.is_previous else '')
+
+
 class Row(NamedTuple):
+    """An exemption refers to a row by its title.  The systems `without` have no figure."""
     title: str
     benchmark: str
     figure: str
     scale: Scale = TIME
+    without: tuple[str, ...] = ()
 
 
 class Column(NamedTuple):
     title: str
-    setup: str = ''         # default: the only one of the row's benchmark
+    system: str
     suffix: str = ''        # of the figure's name
-
-
-class Cell(NamedTuple):
-    row: Row
-    column: Column
-
-    @property
-    def setup(self) -> str:
-        return self.column.setup or BENCHMARKS[self.row.benchmark].setups[0]
-
-    @property
-    def figure(self) -> str:
-        return self.row.figure + self.column.suffix
-
-    @property
-    def is_measured(self) -> bool:
-        return self.setup in BENCHMARKS[self.row.benchmark].setups
 
 
 class Table(NamedTuple):
     columns: list[Column]
     rows: list[Row]
 
-    def cells(self) -> Iterator[Cell]:
+    def needs(self) -> Iterator[tuple[str, Side]]:
+        """Yield each benchmark with each side that it must measure."""
         for row in self.rows:
             for column in self.columns:
-                yield Cell(row, column)
+                if column.system not in row.without:
+                    yield row.benchmark, Side(column.system)
 
 
-SERVER = Column('`neoserver`', 'server')
-ONE = Column('NEO, one storage', 'one')
-THREE = Column('NEO, three with a replica', 'three')
-OTHERS = [Column('ZEO', 'zeo'), Column('RelStorage', 'postgresql')]
-COSTS = [Column('Time, s'), Column('CPU time, s', suffix=': CPU'),
-         Column('Memory, MB', suffix=': memory')]
+class Goal(NamedTuple):
+    """The row's figure of `ours`, divided by that of the best of `others`."""
+    row: Row
+    ours: Side
+    others: tuple[Side, ...]
+
+    def needs(self) -> Iterator[tuple[str, Side]]:
+        for side in self.ours, *self.others:
+            yield self.row.benchmark, side
+
+
+class Guard(NamedTuple):
+    row: Row
+    system: str
+
+    @property
+    def sides(self) -> tuple[Side, Side]:
+        return Side(self.system), Side(self.system, is_previous=True)
+
+
+SERVER = Column('NEO, one server', 'server')
+SERVERS = Column('NEO, three servers', 'servers')
+STORAGES = [SERVER, SERVERS, Column('ZEO', 'zeo'), Column('RelStorage', 'postgresql')]
+
+PLONE = Table(STORAGES, [
+    Row('A page with empty caches, ms', 'plone-pages', 'cold, ms'),
+    Row('The same page again, ms', 'plone-pages', 'warm, ms'),
+    Row('An edit, ms', 'plone-edits', 'edit, ms'),
+    Row('Upload of 30 MB, ms', 'plone-files', 'upload, ms'),
+    Row('Its first download by another client, ms', 'plone-files', 'download, ms')])
+
+FAILED_EDITS = Row('Failed requests, of 100', 'editors', 'editors: failed', FAILURES)
+EDITS = Row('Successful edits per second', 'editors', 'editors: successes/s', RATE)
+OVERLOAD = Table(STORAGES, [
+    FAILED_EDITS,
+    EDITS,
+    Row("An editor's request, median, s", 'editors', 'editors: median (s)'),
+    Row("An editor's request, 95th percentile, s", 'editors', 'editors: p95 (s)', FEW_SAMPLES)])
+
+COMMIT = Row('A transaction of one object, ms', 'commit', 'median, ms')
+CONCURRENT = Row('8 processes commit 10 objects each, commits/s', 'concurrent', 'commits/s', RATE)
+COUNTER = Row('4 processes increment one counter, commits/s', 'counter', 'commits/s', RATE)
+CONSECUTIVE = Row('Reads of consecutive oids, objects/s', 'consecutive', 'objects/s', RATE)
+RANDOM = Row('Reads in random order, objects/s', 'random', 'objects/s', RATE)
+RANDOM8 = Row('The same by 8 processes, objects/s', 'random8', 'objects/s', RATE)
+READS_AND_COMMITS = Table(STORAGES, [
+    COMMIT,
+    CONCURRENT,
+    COUNTER,
+    CONSECUTIVE,
+    RANDOM,
+    RANDOM8,
+    Row('Uploads of 1 MiB blobs, MB/s', 'blobs', 'upload, MB/s', RATE),
+    Row('Their downloads, MB/s', 'blobs', 'download, MB/s', RATE),
+    Row('Over a network: a transaction of one object, ms', 'link-commit', 'median, ms',
+        without=('servers',)),
+    Row('Over a network: loads of a new page, ms', 'link-pages', 'never seen, ms',
+        without=('servers',))])
+
+FEATURES = Table(
+    [SERVER, Column('Without encryption', 'server-plain'),
+     Column('A storage on MariaDB, without a backup', 'mariadb')],
+    [COMMIT, CONSECUTIVE])
+
+IMPORT = Row('Import', 'maintenance', 'import')
+RESTORE = Row('Restore', 'maintenance', 'restore')
+REBUILD = Row('Rebuild of a second copy', 'maintenance', 'rebuild')
+MAINTENANCE = Table([Column('Time, s', 'daemons'), Column('Memory, MB', 'daemons', ': memory')], [
+    IMPORT,
+    Row('First backup', 'maintenance', 'backup'),
+    RESTORE,
+    REBUILD,
+    Row('Check of both copies', 'maintenance', 'check'),
+    Row('Pack', 'maintenance', 'pack'),
+    Row('`neoctl inspect --dangling`', 'maintenance', 'dangling')])
+
+RESTORES = Table(
+    [SERVER, Column('`repozo`', 'repozo'), Column('`pg_dump`, `pg_restore`', 'postgresql')], [
+        Row('A full backup, s', 'restores', 'backup'),
+        Row('Its size, MB', 'restores', 'size', SIZE),
+        Row('Restore on an empty volume, s', 'restores', 'lost volume'),
+        Row('Going back a day: the site is stopped, s', 'restores', 'going back: stop',
+            SHORT_COMMAND)])
+
+IDLE_CPU = Row('CPU time, s a minute', 'idle', 'Idle: CPU, s a minute')
+IDLE_MEMORY = Row('Memory, MB', 'idle', 'Idle: memory, MB', SIZE)
+IDLE = Table([SERVER], [IDLE_CPU, IDLE_MEMORY])
+
+FAILOVER = Table([SERVERS], [
+    Row("Pause after the primary's server is killed, s", 'failover', 'primary, s', PAUSE),
+    Row('Pause after another server is killed, s', 'failover', 'another server, s', PAUSE)])
+
+TABLES = [PLONE, OVERLOAD, READS_AND_COMMITS, FEATURES, MAINTENANCE, RESTORES, IDLE, FAILOVER]
+
+
+def against(row: Row, ours: str, *others: str) -> Goal:
+    return Goal(row, Side(ours), tuple(map(Side, others)))
+
+
+def against_previous(row: Row, ours: str, previous: str = '') -> Goal:
+    return Goal(row, Side(ours), (Side(previous or ours, is_previous=True),))
+
+
+def in_bulk(row: Row) -> Row:
+    return row._replace(title=row.title + ', s', benchmark='bulk')
+
+
+GOALS = [
+    against(COMMIT, 'server', 'server-plain'),
+    against(CONSECUTIVE, 'server', 'server-plain'),
+    against(COMMIT, 'server', 'zeo'),
+    against_previous(COMMIT, 'servers-plain'),
+    against_previous(COMMIT, 'servers', 'servers-plain'),
+    against(COUNTER, 'server', 'zeo'),
+    against(RANDOM, 'server', 'postgresql'),
+    against(RANDOM8, 'server', 'postgresql'),
+    *[against_previous(in_bulk(row), 'daemons-plain') for row in (IMPORT, RESTORE, REBUILD)],
+    *[against(row, system, 'zeo', 'postgresql')
+      for row in (EDITS, FAILED_EDITS) for system in ('server', 'servers')],
+    against_previous(IDLE_CPU, 'server'),
+    against_previous(IDLE_MEMORY, 'server')]
+
+
+def guards(system: str, *rows: Row) -> list[Guard]:
+    return [Guard(row, system) for row in rows]
 
 
 def move(title: str, name: str) -> Row:
     return Row(title, 'move-' + name, 'time')
 
 
-def copying_jobs(benchmark: str, database: str) -> list[Row]:
-    titles = {'import': 'Import', 'backup': 'First backup', 'restore': 'Restore',
-              'rebuild': 'Rebuild of a second copy', 'check': 'Check of both copies',
-              'pack': 'Pack'}
-    return [Row('%s, %s' % (title, database), benchmark, job) for job, title in titles.items()]
-
-
-PLONE = Table([SERVER, ONE, THREE, *OTHERS, Column('FileStorage in Zope', 'file')], [
-    Row('A page with empty caches, ms', 'plone-pages', 'Plone, cold page'),
-    Row('The same page again, ms', 'plone-pages', 'Plone, warm page'),
-    Row('An edit, ms', 'plone-edits', 'Plone, edit'),
-    Row('Upload of 30 MB, ms', 'plone-files', 'Plone, upload of 30 MB'),
-    Row('Its first download by another client, ms', 'plone-files',
-        'Plone, cold download of 30 MB')])
-
-NORMAL_LOAD = Table([THREE, *OTHERS], [
-    Row('Failed requests, of 40', 'editors', 'normal: editors: failed', FAILURES),
-    Row('A request, median, s', 'editors', 'normal: editors: median (s)', FEW_SAMPLES),
-    Row('A request, 95th percentile, s', 'editors', 'normal: editors: p95 (s)', FEW_SAMPLES)])
-
-OVERLOAD = Table([THREE, *OTHERS], [
-    Row('Failed requests, of 100', 'editors', 'edits: editors: failed', FAILURES),
-    Row('Successful edits per second', 'editors', 'edits: editors: successes/s', RATE),
-    Row("An editor's request, median, s", 'editors', 'edits: editors: median (s)'),
-    Row("An editor's request, 95th percentile, s", 'editors', 'edits: editors: p95 (s)',
-        FEW_SAMPLES),
-    Row("A visitor's page meanwhile, median, s", 'beside-editors', 'visitors: pages: median (s)',
-        FEW_SAMPLES),
-    Row("A visitor's page meanwhile, 95th percentile, s", 'beside-editors',
-        'visitors: pages: p95 (s)', FEW_SAMPLES),
-    Row('The same with a Zope only for visitors, s', 'beside-editors',
-        'reading-zope: pages: p95 (s)', FEW_SAMPLES),
-    Row('Failed renames of a folder of 30 items, of 2', 'beside-editors',
-        'renames: renames: failed', FAILURES_OF_TWO),
-    Row('Failed batches of an import, of 2', 'beside-editors', 'import: batches: failed',
-        FAILURES_OF_TWO),
-    Row('Eight uploads into one folder, the slowest, s', 'beside-editors',
-        'uploads: uploads: longest (s)', FEW_SAMPLES)])
-
-COMMIT = 'commit of one object of 1 KiB, median'
-COUNTER = '4 processes increment one counter'
-CONSECUTIVE = 'cold reads of consecutive oids'
-NEW_PAGE = 'loads of a cold page, never seen'
-
-READS_AND_COMMITS = Table([SERVER, ONE, THREE, *OTHERS], [
-    Row('Commit of one object, ms', 'commit', COMMIT),
-    Row('Commits of 100 objects, objects/s', 'commit100', 'commits of 100 objects of 1 KiB', RATE),
-    Row('8 processes commit 10 objects each, commits/s', 'concurrent',
-        '8 processes commit 10 objects each', RATE),
-    Row('4 processes increment one counter, commits/s', 'counter', COUNTER, RATE),
-    Row('Loads of a page that another client has loaded, ms', 'pages',
-        'loads of a cold page, seen before'),
-    Row('Loads of a new page, ms', 'pages', NEW_PAGE),
-    Row('Reads of consecutive oids, objects/s', 'consecutive', CONSECUTIVE, RATE),
-    Row('Reads in random order, objects/s', 'random', 'cold reads in random order', RATE),
-    Row('Uploads of 1 MiB blobs, MB/s', 'blobs-1m', 'upload of 1 MiB', RATE),
-    Row('Their downloads, MB/s', 'blobs-1m', 'cold download of 1 MiB', RATE),
-    Row('A read during uploads of 8 MiB blobs, 99th percentile, ms', 'beside-blobs',
-        'p99 of reads beside blob uploads', FEW_SAMPLES),
-    Row('Over a network: commit of one object, ms', 'link-commit', COMMIT),
-    Row('Over a network: the counter, commits/s', 'link-counter', COUNTER, RATE),
-    Row('Over a network: loads of a new page, ms', 'link-pages', NEW_PAGE)])
-
-FEATURES = Table(
-    [Column('SQLite', 'one'), Column('SQLite with TLS', 'tls'), Column('MariaDB', 'mariadb')], [
-        Row('A commit on one storage, ms', 'commit', COMMIT),
-        Row('Consecutive reads from one storage, objects/s', 'consecutive', CONSECUTIVE, RATE)])
-
-CAPACITY = Table(
-    [Column('1 storage', 'one'), Column('3 storages', 'three'), Column('12 storages', 'twelve')], [
-        Row('Busiest storage: commits of 10 new objects', 'capacity',
-            'busiest storage, commits of 10 new objects', RATE),
-        Row('Busiest storage: edits of 40 scattered objects', 'scattered',
-            'busiest storage, edits of 40 objects', RATE),
-        Row('Primary: commits of 16 writers, with 100 listening clients', 'primary',
-            'primary with 16 writers and 100 listeners', RATE)])
-
-MAINTENANCE = Table(COSTS, [*copying_jobs('maintenance', '100 MB in SQLite'),
-                            *copying_jobs('maintenance-mariadb', '50 MB in MariaDB')])
-
-INVESTIGATIONS = Table([Column('NEO', 'one'), Column('FileStorage', 'file')], [
-    Row('`neoctl log`, s', 'maintenance', 'log', SHORT_COMMAND),
-    Row('`neoctl inspect 0xf0d`, s', 'maintenance', 'inspect', SHORT_COMMAND),
-    Row('`--path`, never packed, s', 'maintenance', 'path'),
-    Row('`--dangling` or `fsrefs`, never packed, s', 'maintenance', 'dangling'),
-    Row('A pack, s', 'maintenance', 'pack'),
-    Row('`--path` after the pack, s', 'maintenance', 'path after the pack'),
-    Row('`--dangling` or `fsrefs` after the pack, s', 'maintenance', 'dangling after the pack')])
-
-MIGRATIONS = Table([Column('Time, s')], [
-    move('From a FileStorage', 'file-path'),
-    move('From a FileStorage with blobs', 'file-path-blobs'),
-    move('From a FileStorage, with `--no-history`', 'file-path-latest'),
-    move('From ZEO, only 3,000 objects', 'zeo'),
-    move('From RelStorage on PostgreSQL', 'postgresql'),
-    move('From RelStorage on PostgreSQL, history-free', 'postgresql-free'),
-    move('From RelStorage on PostgreSQL, with blobs', 'postgresql-blobs'),
-    move('From RelStorage on MariaDB', 'mariadb'),
-    move('From RelStorage on SQLite', 'sqlite'),
-    move('From zodb-pgjsonb', 'pgjsonb'),
-    move('From another cluster', 'cluster'),
-    move('Into a FileStorage, with blobs', 'into-file-path'),
-    move('Into RelStorage on PostgreSQL, with blobs', 'into-postgresql')])
-
-BACKUPS = Table(
-    [Column('`neobackup`', 'one'), Column('`repozo -z`', 'repozo-z'), Column('`repozo`', 'repozo')],
-    [Row('Full backup, MB/s', 'plone-backup', 'backup of Plone data', RATE),
-     Row('Its size, relative to the site', 'plone-backup', 'size of that backup per byte', SIZE),
-     Row('Its restore, MB/s', 'plone-backup', 'restore of Plone data', RATE)])
-
-OTHER_BACKUPS = Table([Column('Time, s')], [
-    Row('An increment of 500 commits', 'other-backups', 'increment'),
-    Row('`--check` of the directory', 'other-backups', 'check'),
-    Row('Restore into a FileStorage', 'other-backups', 'restore into a file'),
-    Row('Restore with `--no-history`', 'other-backups', 'restore without history'),
-    Row('Full backup into a bucket', 'other-backups', 'backup into a bucket'),
-    Row('Restore from that bucket', 'other-backups', 'restore from a bucket')])
-
-RESTORES = Table([SERVER, Column('`pg_dump`, `pg_restore`', 'postgresql')], [
-    Row('A full backup, s', 'restores', 'backup'),
-    Row('Its size, MB', 'restores', 'size', SIZE),
-    Row('Restore on an empty volume, s', 'restores', 'lost volume'),
-    Row('Going back a day, s', 'restores', 'going back'),
-    Row('The site is stopped for that, s', 'restores', 'going back: stop', SHORT_COMMAND),
-    Row('And for undoing it, s', 'restores', 'undoing: stop', SHORT_COMMAND)])
-
-FAILOVER = Table([Column('NEO')], [
-    Row('Pause after a storage is killed, ms', 'redundancy', 'storage killed (ms)', PAUSE_IN_MS),
-    Row('Pause after the primary is killed, ms', 'redundancy', 'primary killed (ms)', PAUSE_IN_MS),
-    Row('Pause after both are killed, ms', 'redundancy', 'both killed (ms)', PAUSE_IN_MS),
-    Row('Four writers without a standby, commits/s', 'follower', 'commits/s alone', RATE),
-    Row('With a standby on the same machine, commits/s', 'follower', 'commits/s while followed',
-        RATE),
-    Row("The standby's lag, median, s", 'follower', 'lag, median (s)', PAUSE),
-    Row("The standby's lag, at most, s", 'follower', 'lag, most (s)', PAUSE),
-    Row('Pause in a switchover, median, s', 'switchover', 'pause, median (s)', PAUSE),
-    Row('Pause in a switchover, at most, s', 'switchover', 'pause, most (s)', PAUSE)])
-
-TABLES = [PLONE, NORMAL_LOAD, OVERLOAD, READS_AND_COMMITS, FEATURES, CAPACITY, MAINTENANCE,
-          INVESTIGATIONS, MIGRATIONS, BACKUPS, OTHER_BACKUPS, RESTORES, FAILOVER]
+# Unencrypted, since the secret of NEO 2.9 does not encrypt.
+GUARDS = [
+    *guards('server-plain', *PLONE.rows, *READS_AND_COMMITS.rows, *RESTORES.rows,
+            Row('Commits of 100 objects, objects/s', 'commit100', 'objects/s', RATE),
+            Row('Loads of a new page, ms', 'pages', 'never seen, ms'),
+            Row('Loads of a page that was seen before, ms', 'pages', 'seen before, ms'),
+            Row('A read during uploads of blobs, 99th percentile, ms', 'beside-blobs', 'p99, ms',
+                FEW_SAMPLES),
+            Row('Going back a day, s', 'restores', 'going back'),
+            Row('Undoing that: the site is stopped, s', 'restores', 'undoing: stop',
+                SHORT_COMMAND)),
+    *guards('servers-plain', COMMIT, COUNTER, *OVERLOAD.rows, *FAILOVER.rows),
+    *guards('server', *IDLE.rows),
+    *guards('mariadb-plain', *FEATURES.rows),
+    *guards('storages3-plain',
+            Row('Busiest storage, commits per CPU second', 'capacity', 'commits per CPU second',
+                RATE)),
+    *guards('daemons-plain', *MAINTENANCE.rows,
+            *[Row(row.title + ', memory', row.benchmark, row.figure + ': memory')
+              for row in MAINTENANCE.rows],
+            Row('`neoctl log`', 'maintenance', 'log', SHORT_COMMAND),
+            Row('`neoctl inspect --path`', 'maintenance', 'path'),
+            Row('Primary, commits per CPU second', 'primary', 'commits per CPU second', RATE),
+            move('From a FileStorage with blobs', 'file-path-blobs'),
+            move('From ZEO', 'zeo'),
+            move('From RelStorage on PostgreSQL, with blobs', 'postgresql-blobs'),
+            move('From RelStorage on MariaDB', 'mariadb'),
+            move('From another cluster', 'cluster'),
+            move('Into a FileStorage, with blobs', 'into-file-path'))]

@@ -4,53 +4,59 @@ from statistics import median
 from typing import NamedTuple
 
 from ..exemptions import FILE
+from ..rounds import Benchmark
 from .judging import Verdict, judge, mean_cost
 from .page import rounded
-from .results import NOW, PREVIOUS, Results
-from .tables import TABLES, Cell
-from .trials import BENCHMARKS
+from .results import Results
+from .tables import GUARDS, Guard
+
+MOST_PAIRS, MOST_LONG_PAIRS = 10, 5
 
 
 class Finding(NamedTuple):
-    cell: Cell
+    guard: Guard
     pairs: list[tuple[float, float]]        # now, and with the previous release
+    most: int                               # pairs
     is_explained: bool
 
     @property
     def costs(self) -> list[float]:
-        return [self.cell.row.scale.cost(*pair) for pair in self.pairs]
+        return [self.guard.row.scale.cost(*pair) for pair in self.pairs]
 
     @property
     def verdict(self) -> Verdict:
-        row = self.cell.row
-        return judge(self.costs, row.scale, BENCHMARKS[row.benchmark].most)
+        return judge(self.costs, self.guard.row.scale, self.most)
 
     def counts_as(self, verdict: Verdict) -> bool:
         return self.verdict is verdict and not self.is_explained
 
     def __str__(self) -> str:
         now, previous = (rounded(median(values)) for values in zip(*self.pairs))
-        return '%-62s %-25s %7s %7s %5.2f %3d  %s' % (
-            self.cell.row.title, self.cell.column.title, now, previous, mean_cost(self.costs),
+        return '%-54s %-16s %7s %7s %5.2f %3d  %s' % (
+            self.guard.row.title, self.guard.system, now, previous, mean_cost(self.costs),
             len(self.pairs), 'exempt' if self.is_explained else self.verdict.value)
 
 
-def findings(names: list[str], results: Results, exempt: Container[str]) -> list[Finding]:
+def findings(benchmarks: dict[str, Benchmark], results: Results,
+             exempt: Container[str]) -> list[Finding]:
     """Return a finding for each figure of these benchmarks that has been compared."""
     found = []
-    for cell in (cell for table in TABLES for cell in table.cells()):
-        if cell.row.benchmark not in names:
+    for guard in GUARDS:
+        row = guard.row
+        if row.benchmark not in benchmarks:
             continue
-        pairs = [(turn[NOW][cell.figure], turn[PREVIOUS][cell.figure])
-                 for turn in results.turns(cell.row.benchmark, cell.setup) if PREVIOUS in turn]
+        now, previous = guard.sides
+        pairs = [(turns[now][row.figure], turns[previous][row.figure])
+                 for turns in results.rounds(row.benchmark, now, previous)]
+        most = MOST_LONG_PAIRS if benchmarks[row.benchmark].is_long else MOST_PAIRS
         if pairs:
-            found.append(Finding(cell, pairs, cell.row.title in exempt))
+            found.append(Finding(guard, pairs, most, row.title in exempt))
     return found
 
 
 def report(found: list[Finding]) -> int:
     """Print all findings, and return the exit status."""
-    print('%-88s     now  before  cost pairs' % 'A cost of 2 means twice as bad.')
+    print('%-71s     now  before  cost pairs' % 'A cost of 2 means twice as bad.')
     for finding in found:
         print(str(finding).rstrip())
     worse = titles(found, Verdict.WORSE)
@@ -67,4 +73,4 @@ def report(found: list[Finding]) -> int:
 
 def titles(found: list[Finding], verdict: Verdict) -> str:
     return ', '.join(dict.fromkeys(
-        '"%s"' % finding.cell.row.title for finding in found if finding.counts_as(verdict)))
+        '"%s"' % finding.guard.row.title for finding in found if finding.counts_as(verdict)))

@@ -5,7 +5,7 @@ import time
 from pathlib import Path
 from typing import NamedTuple
 
-from ..content.backups import import_once, run, size_of
+from ..content.backups import import_site, run, size_of
 from ..peers import BenchError, Peer, RelStoragePostgreSQL
 from ..server import NEOServer
 from .job import Job, in_place
@@ -15,7 +15,6 @@ from neo.restoring.in_place.steps import WAITING
 from neo.restoring.procedure import Method
 
 WAIT = '3600'               # seconds for which the restore waits for the applications
-FEW = 10                    # transactions
 
 
 def check_state(peer: Peer, expected: str) -> None:
@@ -38,18 +37,22 @@ class PostgreSQLSite:
         self._state = source.state
         peer.ask('copy_blobs', source.path, source.blobs)
         self._settle()
+        # Over TCP, PostgreSQL's tools use TLS if the server offers it.
+        self._route = ['--host', peer.host] if peer.is_encrypted else []
+
+    def back_up(self) -> Backup:
         began = time.perf_counter()
-        self._server.run('pg_dump', '--format=custom', '--file=dump', 'bench')
+        self._server.run('pg_dump', *self._route, '--format=custom', '--file=dump', 'bench')
         os.sync()
-        self.backup = Backup(time.perf_counter() - began,
-                             os.path.getsize(Path(self._server.directory, 'dump')))
+        seconds = time.perf_counter() - began
+        return Backup(seconds, os.path.getsize(Path(self._server.directory, 'dump')))
 
     def restore(self) -> float:
         self._server.run('dropdb', '--force', 'bench')
         self._server.run('createdb', 'bench')
         os.sync()
         began = time.perf_counter()
-        self._server.run('pg_restore', '--dbname=bench', 'dump')
+        self._server.run('pg_restore', *self._route, '--dbname=bench', 'dump')
         os.sync()
         seconds = time.perf_counter() - began
         check_state(self._peer, self._state)
@@ -78,13 +81,15 @@ class NEOSite:
         self._source = source
         self._day = day
         self._logs = logs
-        import_once(peer, source.path.parent)
-        peer.wait_for_backup()
-        # The site's own backup grows with each round.
-        self._first_backup = Path(peer.dir, 'first')
-        seconds = run(sys.executable, peer.root / 'neobackup', self._first_backup,
-                      '-m', peer.address, *peer.access)
-        self.backup = Backup(seconds, size_of(self._first_backup))
+        import_site(peer, source)
+
+    def back_up(self) -> Backup:
+        """Make a full backup, beside the server's own."""
+        peer = self._peer
+        directory = Path(peer.dir, 'full')
+        seconds = run(sys.executable, peer.root / 'neobackup', directory, '-m', peer.address,
+                      *peer.access)
+        return Backup(seconds, size_of(directory))
 
     def go_back_and_undo(self) -> tuple[Stop, Stop]:
         peer = self._peer
@@ -116,39 +121,12 @@ class NEOSite:
         self._log(job)
         return Stop(serving - stopped, ended - job.began, replaced_state, job)
 
-    def restore(self) -> float:
-        """Restore into an empty cluster."""
-        with type(self._peer)(self._peer.profiler) as empty:
-            return self._restore_into(empty)
-
     def lose_volume_and_restore(self) -> float:
         state = self._peer.ask('state_with_blobs')
         self._peer.wait_for_backup()
         self._peer.replace_volume()
         seconds = run(*self._peer.neoctl, 'restore', '--in-place', '-y')
         check_state(self._peer, state)
-        return seconds
-
-    def erase_and_restore(self) -> float:
-        """Go back to a state below a pack, in a copy of the site without applications."""
-        with type(self._peer)(self._peer.profiler) as peer:
-            self._restore_into(peer)
-            at = peer.ask('last_tid')
-            peer.wait_for_backup()
-            peer.ask('day_with_blobs', FEW)
-            peer.ask('pack_with_blobs')
-            peer.wait_for_backup()
-            with in_place(peer, '--at', at) as job:
-                job.accept(Method.ERASE)
-                seconds = job.note('(the command has exited)') - job.began
-            check_state(peer, self._source.state)
-        self._log(job)
-        return seconds
-
-    def _restore_into(self, empty: NEOServer) -> float:
-        seconds = run(sys.executable, empty.root / 'neobackup', self._first_backup, '--restore',
-                      '-m', empty.address, *empty.access)
-        check_state(empty, self._source.state)
         return seconds
 
     def _log(self, job: Job) -> None:

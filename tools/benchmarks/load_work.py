@@ -1,4 +1,4 @@
-"""Client work for `tools/bench --scaling`.  See work.py.
+"""Client work for workloads.py: cold reads, and the load beside them.  See work.py.
 
 Storages learn the order of loads, so every random order is new.
 """
@@ -10,6 +10,8 @@ import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing
+from functools import partial
+from itertools import pairwise
 from typing import Any
 
 from ZODB.blob import Blob
@@ -37,8 +39,9 @@ def until_stopped(step: Callable[[], Any]) -> float:
 
 
 # -- reads --------------------------------------------------------------------------------------
-def read_cold(work: Any, path: str, count: str, first: str = '') -> float:
-    """Read consecutive objects from index `first` on, or else random ones.  Return the end time."""
+def read_cold(work: Any, path: str, count: str, first: str = '') -> tuple[int, float]:
+    """Read consecutive objects from index `first` on, or else random ones.  Return their number,
+    and the end time."""
     known = work.saved(path)
     oids = known[int(first):][:int(count)] if first else random.sample(known, int(count))
     work.open(len(oids) + 1000)
@@ -46,7 +49,7 @@ def read_cold(work: Any, path: str, count: str, first: str = '') -> float:
     wait_for_start()
     for oid in oids:
         get(p64(oid)).data                                      # noqa: B018
-    return time.perf_counter()
+    return len(oids), time.perf_counter()
 
 
 def read_paced(work: Any, path: str, count: str) -> list[float]:
@@ -72,6 +75,21 @@ def keep_uploading_blobs(work: Any) -> float:
         item.blob = Blob(data)
         work.manager.commit()
     return until_stopped(step)
+
+
+def keep_committing(work: Any) -> float:
+    """Return the longest time between two commits, the last of which began after the stop."""
+    work.open()
+    items = work.add(1)
+    ends = []
+
+    def step() -> None:
+        work.again(partial(work.commit, items))
+        ends.append(time.perf_counter())
+
+    until_stopped(step)
+    step()
+    return max(later - earlier for earlier, later in pairwise(ends))
 
 
 def keep_listening(work: Any, count: str) -> None:
