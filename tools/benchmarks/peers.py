@@ -411,10 +411,13 @@ class ZEO(Peer):
             raise BenchError('ZEO would be slower without uvloop: pip install uvloop')
         self.port = Port(self.host)
         self.address = str(self.port)
-        self.run('server', sys.executable, '-m', 'ZEO.runzeo', '-a', self.address,
+        self.run('server', sys.executable, *self._program(), '-a', self.address,
                  '-C', self._configuration(),
                  '--pid-file', os.path.join(self.dir, 'zeo.pid'))
         self.wait_for_port(self.port.number)
+
+    def _program(self):
+        return ['-m', 'ZEO.runzeo']
 
     def _configuration(self):
         path = os.path.join(self.dir, 'zeo.conf')
@@ -429,6 +432,18 @@ class ZEO(Peer):
         super().stop()
         if self.port is not None:
             self.port.close()
+
+
+class ZEOOnAsyncio(ZEO):
+    """On uvloop, the server can send invalidations out of order when several clients commit."""
+
+    name = 'ZEO, asyncio'
+
+    def _program(self):
+        script = Path(self.dir, 'serve.py')
+        script.write_text("import sys\nsys.modules['uvloop'] = None\n"
+                          'import ZEO.runzeo\nZEO.runzeo.main()\n')
+        return [script]
 
 
 class Server(MariaDB):

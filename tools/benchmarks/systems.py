@@ -1,7 +1,7 @@
 """The systems that tools/bench compares, by their names on its command line."""
 from pathlib import Path
 
-from .peers import NEO, ROOT, ZEO, NEOMySQL, RelStoragePostgreSQL, Repozo, of_checkout
+from .peers import NEO, ROOT, ZEO, NEOMySQL, RelStoragePostgreSQL, Repozo, ZEOOnAsyncio, of_checkout
 from .rounds import Kind
 from .server import NEOServer, ThreeServers
 
@@ -31,6 +31,7 @@ SYSTEMS: dict[str, Kind] = {
     **_both('servers', ThreeServers),
     **_both('server', NEOServer),
     **_both('zeo', ZEO),
+    **_both('zeo-asyncio', ZEOOnAsyncio),
     **_both('postgresql', RelStoragePostgreSQL),
     'repozo': Repozo}
 _kinds: dict[tuple[str, Path, Kind | None], Kind] = {}

@@ -167,6 +167,7 @@ GOALS = [
     against_previous(COMMIT, 'servers-plain'),
     against_previous(COMMIT, 'servers', 'servers-plain'),
     against(COUNTER, 'server', 'zeo'),
+    against(COUNTER, 'server', 'zeo-asyncio'),
     against(RANDOM, 'server', 'postgresql'),
     against(RANDOM8, 'server', 'postgresql'),
     *[against_previous(in_bulk(row), 'daemons-plain') for row in (IMPORT, RESTORE, REBUILD)],
