@@ -206,10 +206,8 @@ class Cache:
         new = Entry(oid, tid, next_tid, encoding, checksum, data, data_tid)
         if new.size > self.max_size * (1 - SMALL_SHARE) or (above and next_tid is None):
             return new
-        if entry is not None and entry.next_tid is None:
-            # It ended somewhere before `tid`: only the newest entry may have an open end.
-            self.discard(entry)
-            entry = self.newest.get(oid)
+        # If that one has an open end, its invalidation is on the way.  It stays, because a conflict
+        # brings the newer revision, and its resolution needs both.
         new.older = entry
         if above is None:
             self.newest[oid] = new
@@ -284,7 +282,9 @@ class Cache:
     def invalidate(self, oid, tid):
         """A transaction has written `oid`: what was current before is not any more."""
         entry = self.newest.get(oid)
-        if entry is not None and entry.next_tid is None and entry.tid < tid:
+        while entry is not None and entry.tid >= tid:   # it has arrived before its invalidation
+            entry = entry.older
+        if entry is not None and entry.next_tid is None:
             entry.next_tid = tid
             if entry.uses > 0:
                 entry.uses = 0          # only old snapshots will want it

@@ -47,6 +47,8 @@ def test_what_is_found_is_true(operations, size):
     for what, oid, number in operations:
         if what == 'write':
             history.write(oid, bytes(number))
+            if number % 3 == 0:         # a conflict has brought it
+                cache.add(oid, history.last, None, 0, None, bytes(number))
             cache.invalidate(oid, history.last)
             if number % 2:              # an own commit
                 cache.add(oid, history.last, None, 0, None, bytes(number))
@@ -81,7 +83,6 @@ def check(cache):
         tids, entries = [], 0
         while entry is not None:
             assert entry.oid == oid and entry.queue is not None
-            assert entry.next_tid is not None or not tids
             tids.append(entry.tid)
             chained.append(entry)
             entries += 1
@@ -226,12 +227,23 @@ def test_a_revision_that_is_added_again_can_only_gain_an_end():
     check(cache)
 
 
-def test_only_the_newest_revision_is_current():
+@pytest.mark.parametrize('early', [(8,), (5, 8), (8, 5), (5, 8, 9), (9, 5)])
+def test_revisions_that_arrive_before_their_invalidations(early):
+    """Conflicts bring them, and need the base too."""
     cache = Cache(10**6)
-    cache.add(1, 3, None, 0, None, b'first')
-    cache.add(1, 8, None, 0, None, b'third')
-    cache.add(1, 5, None, 0, None, b'second')           # a late answer
-    assert [cache.holds(1, before, 9) is not None for before in (5, 8, 9)] == [False, False, True]
+    base = cache.add(1, 3, None, 0, None, b'base')
+    for tid in early:
+        cache.add(1, tid, None, 0, None, b'early')
+    assert cache.holds(1, 4, 3) is base
+    assert cache.holds(1, 5, 3) is None
+
+    next_tids = {3: 5, 5: 8, 8: 9, 9: None}
+    for tid in 5, 8, 9:
+        cache.invalidate(1, tid)
+    for before in range(4, 11):
+        if entry := cache.holds(1, before, 9):
+            assert entry.tid == max(tid for tid in next_tids if tid < before)
+            assert entry.next_tid == next_tids[entry.tid]
     check(cache)
 
 
