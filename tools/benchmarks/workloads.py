@@ -112,14 +112,17 @@ def pages(peer: Peer, scale: Scale) -> Figures:
 
 
 def consecutive(peer: Peer, scale: Scale) -> Figures:
-    """Read the other half of the objects in each turn."""
+    """Read each half of the objects with a new client."""
+    path = objects(peer, scale)
     count = scale(OBJECTS) // 2
-    first = next(peer.turns['consecutive']) % 2 * count
-    return {'objects/s': rate(peer, 1, 'read_cold', objects(peer, scale), count, first)}
+    return {'objects/s': mean(rate(peer, 1, 'read_cold', path, count, first)
+                              for first in (0, count))}
 
 
 def random(peer: Peer, scale: Scale) -> Figures:
-    return {'objects/s': rate(peer, 1, 'read_cold', objects(peer, scale), scale(3000))}
+    """Use several clients in sequence: one that read much more would gain by read-ahead."""
+    path = objects(peer, scale)
+    return {'objects/s': mean(rate(peer, 1, 'read_cold', path, scale(3000)) for _ in range(4))}
 
 
 def random8(peer: Peer, scale: Scale) -> Figures:
