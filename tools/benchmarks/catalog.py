@@ -97,7 +97,7 @@ BENCHMARKS = {
     **{'editors-' + name: long(partial(editors.turn, name), 'servers')
        for name in SCENARIOS if name != 'edits'},
     'bulk': long(partial(growth.turn, BULK_JOBS, 100), 'daemons'),
-    'maintenance': long(partial(growth.turn, list(growth.JOBS), 100), 'daemons'),
+    'maintenance': long(partial(growth.turn, [*COPYING_JOBS, 'path', 'dangling'], 100), 'daemons'),
     'maintenance-mariadb': long(partial(growth.turn, COPYING_JOBS, 25), 'mariadb'),
     'restores': long(restores.turn, 'server', 'postgresql', 'repozo'),
     'backups': long(backups.turn, 'daemons'),

@@ -23,7 +23,6 @@ from .peers import (
     family,
 )
 
-from neo.client.Storage import Storage
 from neo.local.ports import Port
 from neo.local.process import poll
 
@@ -108,12 +107,6 @@ class NEOServer(NEO):
         name = '*-%016x.neobackup' % last
         if not poll(lambda: any(self.backup.rglob(name)), COMPLETE_WITHIN):
             raise BenchError('the backup of the neoserver does not catch up')
-
-    def client(self, **options: Any) -> Storage:
-        """Return a client in this process, which is of this checkout."""
-        if self.is_encrypted:
-            options['secret_file'] = self.credentials.client_secret
-        return Storage(self.address, 'bench', **options)
 
     def printed(self, topic: str) -> Any:
         """Return what `neoctl print` reports."""

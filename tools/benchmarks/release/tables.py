@@ -205,7 +205,6 @@ GUARDS = [
     *guards('daemons-plain', *MAINTENANCE.rows,
             *[Row(row.title + ', memory', row.benchmark, row.figure + ': memory')
               for row in MAINTENANCE.rows],
-            Row('`neoctl log`', 'maintenance', 'log', SHORT_COMMAND),
             Row('`neoctl inspect --path`', 'maintenance', 'path'),
             Row('Primary, commits per CPU second', 'primary', 'commits per CPU second', RATE),
             move('From a FileStorage with blobs', 'file-path-blobs'),
