@@ -71,34 +71,17 @@ class NEOServer(NEO):
             port.close()
 
     def replace_volume(self) -> None:
-        """Start again with an empty one, as if the loss had been long ago."""
+        """Start again with an empty one."""
         server = self.servers.pop()
         server.terminate()
         server.wait(STOPPED_WITHIN)
         shutil.rmtree(self._volume)
-        self._date_record_back()
-        self._serve()
         self.end_silence()
-
-    def _date_record_back(self) -> None:
-        """NEO 2.9 does not watch a writer's record that seems old."""
-        for path in self.backup.glob('writer/*'):
-            os.utime(path, (0, 0))
+        self._serve()
 
     def end_silence(self) -> None:
-        """Spare a restore the wait for the old server.  The time for which the new server has
-        seen the writer's record counts toward it."""
-        from neo.local import control
-        from neo.server.backups.right_to_write import SILENCE
-
-        def has_watched() -> bool:
-            if not control.is_running(str(self._volume)):
-                return False
-            watch = control.ask(str(self._volume), control.DESCRIBE).get('watch')
-            return watch is None or bool(watch['record'] and watch['seconds'] >= SILENCE)
-
-        if not poll(has_watched, 2 * SILENCE, 1.0):
-            raise BenchError('the neoserver does not watch its backup')
+        """Remove the writer's record, or a restore would first watch it for a minute."""
+        shutil.rmtree(self.backup / 'writer')
 
     def wait_for_backup(self) -> None:
         last = int(self.ask('last_tid'), 16)
