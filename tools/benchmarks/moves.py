@@ -28,6 +28,8 @@ KINDS = ['file-path', 'file', 'zeo', 'postgresql', 'postgresql-free', 'mariadb',
          'sqlite', 'sqlite-free', 'pgjsonb', 'pgjsonb-free', 'cluster']
 WITHOUT_HISTORY = 'file-path-latest'
 EXPORTS = ['into-file-path', 'into-postgresql']
+# A source cluster is of the measured checkout, since a new one refuses an earlier release.
+OUT_OF_NEO = [*EXPORTS, 'cluster', 'cluster-blobs']
 MOVES = [*KINDS, *[kind + '-blobs' for kind in KINDS], WITHOUT_HISTORY, *EXPORTS]
 OBJECTS = 20_000
 OBJECTS_IN_ZEO = 3000           # its iterator takes a round trip for each record
@@ -37,22 +39,36 @@ BLOB_SIZE = 100_000
 
 
 def turn(name: str, kind: Kind, shared: Shared) -> Figures:
-    """An export begins with an import, which does not count."""
+    """A move out of NEO begins with an import, which does not count."""
     source = shared.once(filled_source, source_of(name), shared.scale)
     with kind(shared.profiler) as peer:
         options = ['--no-history'] if name == WITHOUT_HISTORY else []
         figures = _neomigrate(peer, *source.arguments('-s'), '-d', peer.address, *options)
-        if name not in EXPORTS:
+        if name not in OUT_OF_NEO:
             return figures
         peer.wait_for_backup()
+        if name not in EXPORTS:
+            with kind(shared.profiler) as other:
+                return _neomigrate(other, '-s', _zconfig_uri(peer), '-d', other.address)
         with _empty_store(name.removeprefix('into-')) as destination:
             return _neomigrate(peer, '-s', peer.address, *destination.arguments('-d'))
 
 
+def _zconfig_uri(peer: Any) -> str:
+    options = ['master_nodes ' + peer.address, 'name bench', 'blob-dir %s/source-blobs' % peer.dir]
+    if peer.is_encrypted:
+        options.append('secret-file %s' % peer.credentials.secret)
+    path = Path(peer.dir, 'source.conf')
+    path.write_text('\n'.join(['%import neo.client', '<NEOStorage>', *options, '</NEOStorage>']))
+    return 'zconfig:%s' % path
+
+
 def source_of(name: str) -> str:
-    if name in EXPORTS:
+    if name in (*EXPORTS, 'cluster-blobs'):
         return 'file-path-blobs'
-    return 'file-path' if name == WITHOUT_HISTORY else name
+    if name in (WITHOUT_HISTORY, 'cluster'):
+        return 'file-path'
+    return name
 
 
 @contextmanager
