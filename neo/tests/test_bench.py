@@ -167,7 +167,7 @@ def test_failover():
 @only_in_test_long
 def test_costs():
     found = json.loads(bench('--costs', '--json'))['NEO']
-    assert len(found) == 7 and min(found.values()) > 0
+    assert len(found) == 8 and min(found.values()) > 0
 
 
 def test_the_ratios():

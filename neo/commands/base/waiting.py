@@ -67,7 +67,7 @@ def wait(cluster: Connection, awaited: Awaited) -> str:
                 raise NoAnswer('timed out: %s. %s' % (text, awaited.pending))
             line.status(printable(text))
             time.sleep(min(pause, left))
-            pause = min(LAST, 1.5 * pause)
+            pause = min(LAST, 1.2 * pause)
     except KeyboardInterrupt:
         line.keep()
         print('neoctl: ' + awaited.pending, file=sys.stderr)

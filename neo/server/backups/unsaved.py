@@ -6,6 +6,11 @@ import time
 from ...local.forked import Channel
 from ..own_cluster import POLL, OwnCluster
 
+# A new site may stay empty for weeks, and each look costs a handshake.  So after some seconds, it
+# gets fewer looks, for the next of which a stop has to wait.
+UNUSED_AFTER = 60.0
+UNUSED_POLL = 3.0
+
 
 class Unsaved:
     """Reports `saved_until` to the supervisor: see Shutdown."""
@@ -33,6 +38,7 @@ class Unsaved:
             self._channel.send(saved_until=None)
 
     def _watch(self, last_saved: int, has_ended: threading.Event) -> None:
+        began = time.monotonic()
         while True:
             asked = time.monotonic()
             # A cluster that is down takes no commits, and no wait would save any.
@@ -42,4 +48,5 @@ class Unsaved:
                 if has_ended.is_set() or last_tid > last_saved:
                     return
                 self._channel.send(saved_until=asked)
-            time.sleep(POLL)
+            is_unused = not last_saved and asked - began > UNUSED_AFTER
+            time.sleep(UNUSED_POLL if is_unused else POLL)

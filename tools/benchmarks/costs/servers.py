@@ -10,8 +10,8 @@ from typing import NamedTuple
 
 from ..peers import COMPLETE_WITHIN, BenchError
 from ..server import NEOServer
+from ..work import open_storage
 
-from neo.client.Storage import Storage
 from neo.local.process import poll
 from neo.tests.bucket_faults import FaultyStore
 from neo.tests.servers.s3_server import ADMINISTRATOR, REGION, S3Server
@@ -25,6 +25,8 @@ class HealthCheck(NamedTuple):
 
 
 class ContainedServer(NEOServer):
+
+    is_encrypted = True
 
     @property
     def environment(self) -> dict[str, str]:
@@ -78,7 +80,7 @@ class BucketServer(ContainedServer):
         """Do nothing: only the store dates its objects, so a restore waits for up to a minute."""
 
     def wait_for_backup(self) -> None:
-        with closing(Storage(self.address, 'bench', read_only=True)) as storage:
+        with closing(open_storage(self.name, self.contact, read_only=True)) as storage:
             last = storage.lastTransaction()
         ending = '-%s.neobackup' % last.hex()
 
