@@ -261,22 +261,20 @@ class Session:
             return b'', b''
         if not self.seals:
             return self._open_early(data)
-        incoming = self._incoming
-        incoming.write(data)
+        self._incoming.write(data)
         parts = []
         try:
-            # Reading until SSLWantReadError would cost an exception for each message.
-            while incoming.pending:
-                part = self._tls.read(RECORD)       # a whole record
-                if not part:            # every further read would be empty too
-                    self.fault = 'the other side has closed the connection'
-                    break
+            while part := self._tls.read(RECORD):       # a whole record
                 parts.append(part)
+                if not self._incoming.pending:
+                    # The usual end.  Another read would cost an exception for each message.
+                    return b''.join(parts), b''
+            self.fault = 'the other side has closed the connection'
         except ssl.SSLWantReadError:
             pass                        # the last record is incomplete
         except ssl.SSLError as error:
             self.fault = reason(error)
-        return b''.join(parts), self._outgoing.read() if self._outgoing.pending else b''
+        return b''.join(parts), self._outgoing.read()   # perhaps an alert
 
     def _open_early(self, data: Any) -> tuple[bytes, bytes]:
         """Do the work of `open` while nothing is encrypted."""
