@@ -283,7 +283,8 @@ def test_an_established_connection_bypasses_the_greeting(tmp_path: Path) -> None
     with near, far:
         connection = tls.Secured(7, near, other)
         connection.received(one.seal(preamble()))
-        connection.happened(0)
+        _, certified = connection.happened(0)[0][0]
+        assert not certified.has_old_handshake
         with calls_of(greeting.Session.open) as calls:
             assert connection.received(one.seal(encode(Ping(), 5))) == (Ping(), 5)
     assert not calls

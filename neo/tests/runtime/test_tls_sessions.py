@@ -211,6 +211,40 @@ def test_only_one_piece_is_sealed_ahead_of_the_socket(link: Link, sizes: list[in
     assert link.read() == b''.join(frames)
 
 
+def test_a_frame_leaves_at_once_unless_it_would_overtake_another(link: Link) -> None:
+    link.shake_hands()
+    assert link.connection.send_now(b'first')
+    link.connection.send(b'second')
+    assert not link.connection.send_now(b'third')
+    assert link.read() == b'firstsecondthird'
+
+
+@pytest.mark.parametrize('size, is_sealed', [(PIECE, True), (PIECE + 1, False)])
+def test_a_frame_is_sealed_at_once_only_if_it_is_one_piece(link: Link, size: int,
+                                                           is_sealed: bool) -> None:
+    link.shake_hands()
+    assert not link.connection.send_now(bytes(size))
+    assert bool(link.connection.output) == is_sealed
+    assert link.read() == bytes(size)
+
+
+def test_a_caller_sends_no_frame_before_the_listener_has_spoken(folder: Path) -> None:
+    client, server = sessions(folder)
+    near, far = socket.socketpair()
+    with near, far:
+        connection = Secured(7, near, client, lambda: None)
+
+        def exchange() -> bytes:
+            connection.flush()
+            opened, reply = server.open(far.recv(PIECE))
+            connection.received(reply)
+            return opened
+        assert exchange() == exchange() == b''
+        assert not connection.send_now(b'frame')
+        connection.received(server.seal(preamble(LISTENING)))
+        assert exchange() == preamble() + b'frame'
+
+
 def test_nothing_is_queued_on_a_broken_connection(link: Link) -> None:
     link.shake_hands()
     link.far.close()
