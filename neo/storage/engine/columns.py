@@ -1,6 +1,7 @@
 """Small records by columns, which are replicated with little Python code per record."""
-from collections.abc import Sequence
-from itertools import accumulate, chain, pairwise, repeat
+from collections.abc import Iterable, Sequence
+from io import BytesIO
+from itertools import chain, repeat
 from typing import Any
 
 from ...protocol.checksum import NO_DATA
@@ -44,9 +45,9 @@ def is_well_formed(columns: Columns) -> bool:
             and len(sums) == SUM * len(oids) and max(sizes) <= SMALL and sum(sizes) == len(data))
 
 
-def cut[Buffer: (bytes, bytearray)](data: Buffer, sizes: Sequence[int]) -> list[Buffer]:
-    return [data[start:stop] for start, stop in pairwise(accumulate(sizes, initial=0))]
+def cut(data: bytes, sizes: Iterable[int]) -> list[bytes]:
+    return list(map(BytesIO(data).read, sizes))
 
 
-def cut_sums[Buffer: (bytes, bytearray)](sums: Buffer) -> list[Buffer]:
-    return [sums[start:start + SUM] for start in range(0, len(sums), SUM)]
+def cut_sums(sums: bytes) -> list[bytes]:
+    return cut(sums, repeat(SUM, len(sums) // SUM))

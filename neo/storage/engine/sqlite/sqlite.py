@@ -213,21 +213,14 @@ class SqliteEngine(SqlEngine):
     def _executemany(self, statement, rows):
         together = self._together.get(statement)
         if together is not None and len(rows) >= TOGETHER:
-            rest, width = len(rows) // TOGETHER * TOGETHER, len(rows[0])
-            # As in `_add_columns`.  No column of these statements mixes bytes with other values.
-            buffers = [slice(place, None, width) for place, value in enumerate(rows[0])
-                       if type(value) is bytes]
+            rest = len(rows) // TOGETHER * TOGETHER
             for start in range(0, rest, TOGETHER):
-                values = [*chain.from_iterable(rows[start:start + TOGETHER])]
-                for column in buffers:
-                    values[column] = map(bytearray, values[column])
-                self._execute(together, values)
+                self._execute(together, [*chain.from_iterable(rows[start:start + TOGETHER])])
             rows = rows[rest:]
         self._connection.executemany(statement, rows)
 
     def _add_columns(self, oids, tids, encodings, sums, sizes, data):
-        """Pass bytearrays, for which sqlite3 looks up no adapter: that halves the time."""
-        columns = oids, tids, encodings, cut_sums(bytearray(sums)), cut(bytearray(data), sizes)
+        columns = oids, tids, encodings, cut_sums(sums), cut(data, sizes)
         statement, width = self._sql.add_inline, len(columns)
         together = len(oids) // TOGETHER * TOGETHER
         values = [None] * (together * width)
