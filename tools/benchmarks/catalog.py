@@ -19,7 +19,7 @@ from .surroundings import Distant
 USUAL = 'server', 'zeo'
 BULK_JOBS = ['import', 'restore', 'rebuild']
 COPYING_JOBS = [*BULK_JOBS, 'backup', 'check', 'pack']
-IDLE = 60                   # seconds
+IDLE = 30                   # seconds
 
 
 def on_servers(workload: Workload, systems: tuple[str, ...] = USUAL,

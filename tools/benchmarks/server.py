@@ -111,6 +111,8 @@ class NEOServer(NEO):
         options = ['--dir', self._volume_of(number), '--bind', str(port), '--http', port.host]
         if self.machines > 1:
             options += ['--masters', self.address]
+        if self.host != LOOPBACK and not self.is_encrypted:
+            options.append('--insecure')        # on the benchmark's own network
         self.run('server%d' % number, sys.executable, self.root / 'neoserver', *options,
                  *self.access, *self.backup_options(), env=os.environ | self.environment)
 

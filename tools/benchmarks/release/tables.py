@@ -80,9 +80,7 @@ STORAGES = [SERVER, SERVERS, Column('ZEO', 'zeo'), Column('RelStorage', 'postgre
 PLONE = Table(STORAGES, [
     Row('A page with empty caches, ms', 'plone-pages', 'cold, ms'),
     Row('The same page again, ms', 'plone-pages', 'warm, ms'),
-    Row('An edit, ms', 'plone-edits', 'edit, ms'),
-    Row('Upload of 30 MB, ms', 'plone-files', 'upload, ms'),
-    Row('Its first download by another client, ms', 'plone-files', 'download, ms')])
+    Row('An edit, ms', 'plone-edits', 'edit, ms')])
 
 FAILED_EDITS = Row('Failed requests, of 100', 'editors', 'editors: failed', FAILURES)
 EDITS = Row('Successful edits per second', 'editors', 'editors: successes/s', RATE)
@@ -93,14 +91,12 @@ OVERLOAD = Table(STORAGES, [
     Row("An editor's request, 95th percentile, s", 'editors', 'editors: p95 (s)', FEW_SAMPLES)])
 
 COMMIT = Row('A transaction of one object, ms', 'commit', 'median, ms')
-CONCURRENT = Row('8 processes commit 10 objects each, commits/s', 'concurrent', 'commits/s', RATE)
 COUNTER = Row('4 processes increment one counter, commits/s', 'counter', 'commits/s', RATE)
 CONSECUTIVE = Row('Reads of consecutive oids, objects/s', 'consecutive', 'objects/s', RATE)
 RANDOM = Row('Reads in random order, objects/s', 'random', 'objects/s', RATE)
 RANDOM8 = Row('The same by 8 processes, objects/s', 'random8', 'objects/s', RATE)
 READS_AND_COMMITS = Table(STORAGES, [
     COMMIT,
-    CONCURRENT,
     COUNTER,
     CONSECUTIVE,
     RANDOM,
@@ -112,10 +108,7 @@ READS_AND_COMMITS = Table(STORAGES, [
     Row('Over a network: loads of a new page, ms', 'link-pages', 'never seen, ms',
         without=('servers',))])
 
-FEATURES = Table(
-    [SERVER, Column('Without encryption', 'server-plain'),
-     Column('A storage on MariaDB, without a backup', 'mariadb')],
-    [COMMIT, CONSECUTIVE])
+FEATURES = Table([SERVER, Column('Without encryption', 'server-plain')], [COMMIT, CONSECUTIVE])
 
 IMPORT = Row('Import', 'maintenance', 'import')
 RESTORE = Row('Restore', 'maintenance', 'restore')
@@ -188,6 +181,9 @@ def move(title: str, name: str) -> Row:
 # Unencrypted, since the secret of NEO 2.9 does not encrypt.
 GUARDS = [
     *guards('server-plain', *PLONE.rows, *READS_AND_COMMITS.rows, *RESTORES.rows,
+            Row('Upload of 30 MB into Plone, ms', 'plone-files', 'upload, ms'),
+            Row('Its first download by another client, ms', 'plone-files', 'download, ms'),
+            Row('8 processes commit 10 objects each, commits/s', 'concurrent', 'commits/s', RATE),
             Row('Commits of 100 objects, objects/s', 'commit100', 'objects/s', RATE),
             Row('Loads of a new page, ms', 'pages', 'never seen, ms'),
             Row('Loads of a page that was seen before, ms', 'pages', 'seen before, ms'),
