@@ -1,1 +1,1 @@
-"""The rows of `tools/bench --scaling` for a site's content: blobs, real Plone, and its backups."""
+"""The benchmarks of a site's content: a real Plone, and the jobs of neobackup."""

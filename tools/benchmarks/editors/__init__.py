@@ -1,1 +1,1 @@
-"""`tools/bench --editors`: many editors on several Zopes, whose requests conflict."""
+"""The benchmarks of many editors on several Zopes, whose requests conflict."""

@@ -1,1 +1,1 @@
-"""`tools/bench --restores`: how long a restore stops a site, beside pg_restore."""
+"""The benchmark of how long a restore stops a site, beside pg_restore."""
