@@ -19,7 +19,8 @@ from .serve_clients import available, park
 CLIENT, STORAGE = NodeKind.CLIENT, NodeKind.STORAGE
 RUNNING = ClusterState.RUNNING
 LOOKED_UP = 100         # objects, before it is looked whether the answer is long enough
-LARGE_PAGE = 4          # ordinary ones; about as long to read as the destination takes to commit
+# So many pages in one.  With more, glibc would release their memory and fault it in again.
+LARGE_PAGE = 3
 
 
 def not_readable(node, row):
