@@ -49,8 +49,8 @@ def check(options):
 
 def check_volume(database: str) -> None:
     """Refuse an SQLite database that would be lost with its container."""
-    from ..storage.engine.sqlite import large_files, sqlite
-    path, _ = sqlite.parse(database)
+    from ..storage.engine.sqlite import large_files, sqlite_settings
+    path, _ = sqlite_settings.parse(database)
     # Even if the file itself is mounted, the latest commits are in a log beside it.
     container_volume.check(os.path.dirname(path))
     container_volume.check(path + large_files.SUFFIX)

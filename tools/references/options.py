@@ -10,7 +10,7 @@ from neo.client.Storage import Storage
 from neo.configuration import options
 from neo.protocol.limits import MiB
 from neo.scripts import neobackup, neomigrate, neosimple, server_processes
-from neo.storage.engine.sqlite import sqlite
+from neo.storage.engine.sqlite.sqlite_settings import DEFAULTS, SETTINGS
 
 from .tables import code, table, with_tables
 
@@ -95,8 +95,8 @@ def daemon_table(rows: list[tuple[Entry, str]]) -> str:
 def sqlite_settings() -> str:
     return table(['setting', 'value', 'default'], *[
         [code(key), ', '.join(map(code, allowed)) if allowed else
-         'number of pages, or of KiB if negative', code(sqlite.DEFAULTS[key])]
-        for key, allowed in sqlite.SETTINGS.items()])
+         'number of pages, or of KiB if negative', code(DEFAULTS[key])]
+        for key, allowed in SETTINGS.items()])
 
 
 # -- clients --------------------------------------------------------------------------------------

@@ -66,7 +66,7 @@ def _path(options: Namespace, host: str, section: str | None = None) -> str | No
         adapter = settings.value('adapter', choice(*engine.ADAPTERS))
         if engine.adapter_of(adapter, texts['database']) != 'SQLite':
             return None                 # a database server never creates a database by itself
-        from ...storage.engine.sqlite.sqlite import parse
+        from ...storage.engine.sqlite.sqlite_settings import parse
         return str(parse(texts['database'])[0])
     except (UsageError, EngineError):
         return None

@@ -16,7 +16,9 @@ from neo.protocol.types import MAX_ID
 from neo.storage.engine import check, open_engine, reset
 from neo.storage.engine.interface import EngineError
 from neo.storage.engine.sql.schema import VERSION
-from neo.storage.engine.sqlite.sqlite import APPLICATION_ID, SqliteEngine, parse
+from neo.storage.engine.sqlite.sqlite import SqliteEngine
+from neo.storage.engine.sqlite.sqlite_opening import APPLICATION_ID
+from neo.storage.engine.sqlite.sqlite_settings import parse
 
 from .samples import add, all_records, clean, everything, lock, metadata, record
 

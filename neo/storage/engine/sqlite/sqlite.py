@@ -6,53 +6,38 @@ import logging
 import os
 import secrets
 import sqlite3
-import sys
 from contextlib import suppress
 from copy import deepcopy
 from functools import partial
 from itertools import chain
-from urllib.parse import parse_qsl, unquote, urlsplit
 
-import msgpack
-
-from ....protocol.limits import FREE_SPACE_RESERVE, KiB, MiB
+from ....protocol.limits import FREE_SPACE_RESERVE, MiB
 from ..columns import cut, cut_sums
 from ..guard import guard
 from ..interface import FEWEST_ROWS, LARGE_COMMIT, MERGED, BrokenData, EngineError, Unreadable
 from ..reserved_space import MARGIN, WORST_ROW
-from ..sql import schema
 from ..sql.sql import SqlEngine
 from ..sql.sql_writes import ROW_OF_DATA
 from . import sqlite_load_schema as load
 from . import sqlite_loading as loading
-from .large_files import LargeDirectory, Stamp
 from .rewriting.rewrite import SqliteRewrite
 from .sqlite_compaction import Compaction
-from .sqlite_database import Database, check_not_replaced, explain, wait_for_readers
-from .sqlite_files import REWRITE, left_behind
+from .sqlite_database import Database, explain
+from .sqlite_files import left_behind
 from .sqlite_large import CLAIMED, STATE, URGENT, LargeValues, is_in_file, size_in_files
 from .sqlite_matching import check_matching
-from .sqlite_opening import (APPLICATION_ID, DIALECT, check_file, check_leftovers, ids_of, is_busy,
-                             is_failed_write, is_full, uri_of)
+from .sqlite_opening import DIALECT, check_file, check_leftovers, is_failed_write, is_full
 from .sqlite_pricing import PRICING
+from .sqlite_reset import peek
+from .sqlite_reset import reset as reset
+from .sqlite_settings import parse
 from .sqlite_tables import TOGETHER, Tables, insert_together
 
 LOGGER = logging.getLogger(__name__)
-# SQLite's unit: pages, or KiB if negative.
-CACHE_SIZE = -64 * KiB
 # Large data is written once, so its checkpoint gains nothing by waiting for more.
 # Bytes as `Reserve.turn` counts them, in the log and in the file, of several LARGE_COMMITs: for a
 # checkpoint after what has waited for them, and for one that is late.
 LARGE_LOG, LARGE_LOG_MOST = 4 * MiB, 8 * MiB
-
-# OFF is not among the journal modes: close and errors need to roll back.
-SETTINGS = dict(
-    synchronous=('OFF', 'NORMAL', 'FULL', 'EXTRA'),
-    journal_mode=('WAL', 'DELETE', 'TRUNCATE', 'PERSIST', 'MEMORY'),
-    cache_size=None,                # an integer
-)
-# With a log EXTRA is FULL; without one, the end of a commit is the removal of a file.
-DEFAULTS = dict(synchronous='EXTRA', journal_mode='WAL', cache_size=str(CACHE_SIZE))
 
 # Errors of a page or of the disk below it, at which SQLite ends one statement.
 HARMLESS = sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB, sqlite3.SQLITE_IOERR
@@ -61,38 +46,6 @@ HARMLESS = sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB, sqlite3.SQLITE_IOERR
 # find out than one that does nothing.
 sqlite3.register_adapter(bytes, bytes.__bytes__)
 sqlite3.register_adapter(type(None), {None: None}.get)
-
-
-def parse(database):
-    """A path, or a `file:` URI -> `(absolute path, settings)`; raises EngineError."""
-    settings = dict(DEFAULTS)
-    path = database
-    if database.startswith('file:'):
-        uri = urlsplit(database)
-        if uri.netloc not in ('', 'localhost') or uri.fragment:
-            raise EngineError('%r: expected file:PATH?KEY=VALUE&…' % database)
-        path = unquote(uri.path)
-        for key, value in parse_qsl(uri.query, keep_blank_values=True):
-            settings[key] = _setting(database, key, value)
-    if not path or '\0' in path or path.endswith('/') or os.path.isdir(path):
-        raise EngineError('%r is not the path of a file' % database)
-    return os.path.realpath(path), settings
-
-
-def _setting(database, key, value):
-    if key not in SETTINGS:
-        raise EngineError('%r: unknown key %r; valid keys are %s'
-                          % (database, key, ', '.join(sorted(SETTINGS))))
-    allowed = SETTINGS[key]
-    if allowed is None:
-        digits = value.removeprefix('-')
-        if not (digits.isascii() and digits.isdigit() and len(digits) < 10):
-            raise EngineError('%r: %s must be an integer, not %r' % (database, key, value))
-        return value
-    if value.upper() not in allowed:
-        raise EngineError('%r: %s must be one of %s, not %r'
-                          % (database, key, ', '.join(allowed), value))
-    return value.upper()
 
 
 @guard
@@ -517,7 +470,7 @@ def check(database, engine, wait):
     for needed in [path, folder] if there else [folder]:
         if not os.access(needed, os.W_OK):
             raise EngineError('no permission to write %s' % needed)
-    return _peek(path, 'cluster') if there else None
+    return peek(path, 'cluster') if there else None
 
 
 def check_complete(database):
@@ -529,74 +482,3 @@ def check_complete(database):
             check_leftovers(path)
     except OSError as error:
         raise explain(path, error) from error
-
-
-def _peek(path, name):
-    connection = sqlite3.connect(uri_of(path, 'ro&immutable=1'), uri=True)
-    try:
-        packed = connection.execute(schema.STATEMENTS['value'], (name,)).fetchone()
-        return packed and msgpack.unpackb(packed[0])
-    except (sqlite3.DatabaseError, ValueError):
-        return None                     # the log may have it
-    finally:
-        connection.close()
-
-
-def reset(database, dry_run=False):
-    """Whatever its state; a file that is not there or is empty is no error."""
-    path, _ = parse(database)
-    large = LargeDirectory(path)
-    try:
-        for aside in left_behind(path) if large.numbers() else ():
-            raise EngineError('nothing was deleted, because %s needs the large values in %s. Delete'
-                              ' that file first, or move both away' % (aside, large.path))
-        has_file = os.path.exists(path) and os.path.getsize(path)
-        if has_file and ids_of(path)[0] != APPLICATION_ID:
-            raise EngineError('%s is not a NEO database, and was not deleted' % path)
-        large.check_mounted(is_expected=not has_file or bool(_peek(path, CLAIMED)))
-        if large.is_volume() and large.is_taken() and not (has_file and _owns(path, large)):
-            raise EngineError('nothing was deleted, because %s may belong to another database. If'
-                              ' no storage needs its files, empty that directory' % large.path)
-        exists = bool(has_file or large.is_taken() or os.path.exists(path + '-wal'))
-        if dry_run:
-            return exists
-        if has_file:
-            _delete(path)
-        large.delete()
-        for suffix in ('', '-wal', '-journal', '-shm', '-reserve', REWRITE):
-            if os.path.exists(path + suffix):
-                os.unlink(path + suffix)
-        return exists
-    except (sqlite3.Error, OSError) as error:
-        raise explain(path, error) from error
-
-
-def _owns(path: str, large: LargeDirectory) -> bool:
-    """Return whether the stamp is this database's.  A log may have any later generation."""
-    with suppress(EngineError, TypeError, ValueError):      # the state may be missing or corrupt
-        identity, generation, *_ = _peek(path, STATE)
-        latest = sys.maxsize if os.path.exists(path + '-wal') else generation
-        return large.matching_stamp(Stamp(identity, latest), 0) is not None
-    return False
-
-
-def _delete(path):
-    before = os.stat(path)
-    connection = sqlite3.connect(uri_of(path), uri=True, timeout=wait_for_readers(path),
-                                 isolation_level=None)
-    try:
-        try:
-            connection.execute('PRAGMA locking_mode = EXCLUSIVE')
-            connection.execute('BEGIN EXCLUSIVE')
-            connection.execute('COMMIT')
-            check_not_replaced(path, before)
-            # A log that outlives its database stands in the way of the next one.
-            connection.execute('PRAGMA wal_checkpoint(TRUNCATE)')
-        except sqlite3.DatabaseError as error:
-            if is_busy(error):
-                raise
-            # Corrupted: a reason to delete it.  It was locked before that showed.
-            check_not_replaced(path, before)
-        os.unlink(path)
-    finally:
-        connection.close()
