@@ -16,6 +16,7 @@ from ..protocol.types import HoldKind
 from ..restoring.recovery import NO_CLUSTER
 
 FIRST_POLL, POLL = .02, .2      # seconds; at a start, applications wait for the backup job
+ELECTION = 5.0                  # seconds for which the cluster may be down, and yet return
 
 
 class OwnCluster:

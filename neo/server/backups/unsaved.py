@@ -4,7 +4,7 @@ import threading
 import time
 
 from ...local.forked import Channel
-from ..own_cluster import POLL, OwnCluster
+from ..own_cluster import ELECTION, POLL, OwnCluster
 
 # A new site may stay empty for weeks, and each look costs a handshake.  So after some seconds, it
 # gets fewer looks, for the next of which a stop has to wait.
@@ -39,11 +39,17 @@ class Unsaved:
 
     def _watch(self, last_saved: int, has_ended: threading.Event) -> None:
         began = time.monotonic()
+        patience = ELECTION
         while True:
             asked = time.monotonic()
-            # A cluster that is down takes no commits, and no wait would save any.
-            description = self._cluster.wait_running(0)
-            last_tid = description.last_tid if description else 0
+            # A short outage, as when another member leaves, must not hide the commits since the
+            # last look.  If the cluster stays down, no wait would save them.
+            if description := self._cluster.wait_running(patience):
+                last_tid = description.last_tid
+                patience = ELECTION
+            else:
+                last_tid = 0
+                patience = 0.0
             with self._lock:
                 if has_ended.is_set() or last_tid > last_saved:
                     return

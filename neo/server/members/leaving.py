@@ -11,11 +11,10 @@ from ...local.forked import Channel
 from ...protocol.types import PlaceState, ServerOrder, ServerState
 from ...runtime.ask import NoAnswer
 from ...runtime.network.host_addresses import Address
-from ..own_cluster import last_backed_up
+from ..own_cluster import ELECTION, last_backed_up
 from .members import Members
 
 FIRST_POLL, POLL = .002, .1     # seconds
-ELECTION = 5.0                  # seconds for which the cluster may be down, and yet return
 WAITING = 'other servers are stopping or down: waiting until the backup has the last commits'
 UNSAVED = ('the backup may lack the last commits. They are on the volumes, and are backed up once'
            ' the site runs again')
@@ -40,8 +39,7 @@ class Leaving:
         while not self._channel.received().get('is_stopping'):
             select.select([self._channel.socket], [], [])
         try:
-            with suppress(NoAnswer):    # its own admin node has exited
-                self._leave()
+            self._leave()
         finally:
             self._channel.send(has_left=True)
 
@@ -49,8 +47,9 @@ class Leaving:
         """Each member announces its stop before it asks the others.  So of two members that stop
         together, at least one sees the other, and stays."""
         members = self._members
-        while not members.describe(members.own).state.is_stopping:
-            time.sleep(FIRST_POLL)
+        with suppress(NoAnswer):        # the others then take this member for down, and stay too
+            while not members.describe(members.own).state.is_stopping:
+                time.sleep(FIRST_POLL)
         peers = self._states(members.peers)
         staying = [state for state in peers.values() if not state.is_stopping]
         if len(staying) == len(members.peers):
@@ -75,14 +74,16 @@ class Leaving:
         """Return once the rest is saved, or no writer could save it."""
         self._running_at = time.monotonic()
         while True:
-            self._compare_with_backup()
+            with suppress(NoAnswer):    # the primary may stall, as in an election
+                self._compare_with_backup()
             writers = _writers(states)
             if not writers or time.monotonic() > self._running_at + ELECTION:
                 return
             staying = {master: state for master, state in writers.items() if not state.is_stopping}
             if self._is_saved and staying == writers:
                 return
-            if not self._is_saved:
+            # Each writer gets one order, and an earlier one might save less than is wanted.
+            if self._wanted is not None and not self._is_saved:
                 self._order_to_save(staying)
             time.sleep(POLL)
             states = self._states(list(writers))

@@ -1,6 +1,7 @@
 """A server whose bucket refuses it, or whose restore from a bucket is killed."""
 import os
 import re
+import signal
 from collections.abc import Callable, Iterator
 from hashlib import sha256
 from pathlib import Path
@@ -152,5 +153,26 @@ def test_a_stop_right_after_the_first_start_saves_the_commits(
     store.heal()
     for member in servers:
         member.stop()
+    written = Generations(located(variables['BACKUP']), server().endpoint).written
+    assert [found.last for found in written] == [int(last, 16)]
+
+
+def test_a_short_outage_hides_no_commit_from_a_stop(new_server: NewServer, store: FaultyStore,
+                                                    variables: dict[str, str]) -> None:
+    """Of three servers that stop together, the first one to leave may cause such an outage."""
+    store.inject(hold := Hold(), 'PUT', 'leases')
+    site = new_server('volume', **variables).start()
+    assert hold.arrived.acquire(timeout=100)
+    site.signal('neobackup', signal.SIGSTOP)            # its last look has found no commit
+    site.edit('page')
+    last, = re.findall(r'last_tid = (\S+)', site.ctl('print', 'ids'))
+    site.signal('neomaster')
+    site.wait_log('neomaster has exited')
+    assert site.process is not None
+    site.process.terminate()
+    site.signal('neobackup', signal.SIGCONT)
+    wait_for(lambda: re.search('neoserver INFO (waiting until|stopped)', site.log()), 'the stop')
+    store.heal()
+    site.stop()
     written = Generations(located(variables['BACKUP']), server().endpoint).written
     assert [found.last for found in written] == [int(last, 16)]

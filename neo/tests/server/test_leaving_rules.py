@@ -4,6 +4,8 @@ from contextlib import closing
 from types import SimpleNamespace
 from typing import Any
 
+import pytest
+
 from ...local.forked import Channel
 from ...protocol.types import ClusterState, ServerOrder, ServerState
 from ...runtime.ask import NoAnswer
@@ -67,3 +69,36 @@ def test_beside_one_that_is_down_it_has_the_commits_so_far_saved() -> None:
 
 def test_without_a_writer_it_warns() -> None:
     assert leave(Answers(b=STOPPING, c=STAYING)) == [UNSAVED]
+
+
+class LateAnswers(Answers):
+    """The member's own admin node leaves one question unanswered, as on a busy machine."""
+
+    def __init__(self, late: int, **peers: ServerState | None) -> None:
+        super().__init__(**peers)
+        self._until_late = late
+
+    def _ask_own(self) -> None:
+        self._until_late -= 1
+        if not self._until_late:
+            raise NoAnswer('no answer within 3 s')
+
+    def describe(self, master: str) -> Member:
+        if master == self.own:
+            self._ask_own()
+        return super().describe(master)
+
+    def describe_cluster(self) -> Any:
+        self._ask_own()
+        return super().describe_cluster()
+
+
+@pytest.mark.parametrize('late', [1, 2, 3])
+def test_one_missing_answer_does_not_end_the_wait(late: int) -> None:
+    members = LateAnswers(late, b=None, c=WRITING)
+    assert leave(members) == [WAITING] and members.ordered == [('c', ServerOrder.SAVE)]
+
+
+@pytest.mark.parametrize('late', [1, 2, 3])
+def test_one_missing_answer_does_not_hide_the_warning(late: int) -> None:
+    assert leave(LateAnswers(late, b=STOPPING, c=STAYING)) == [UNSAVED]
