@@ -183,7 +183,7 @@ class Work:
     """
 
     pause_after_vote = 0.0              # seconds in which other databases vote
-    after_pause = None                  # called when that pause has ended
+    after_pause = None                  # called whenever a pause has ended
 
     def __init__(self, application, kind, resolve=None, patience=1.0):
         self.application = application
@@ -215,6 +215,8 @@ class Work:
         """Do something else meanwhile."""
         self.paused += seconds
         yield seconds
+        if self.after_pause is not None:
+            self.after_pause()
 
     def _step(self):
         if self.application.rnd.random() >= self.patience:
@@ -352,8 +354,6 @@ class Work:
         is_promised = self.procedure.watch_promise()
         if self.pause_after_vote:
             yield from self.pause(self.pause_after_vote)
-            if self.after_pause is not None:
-                self.after_pause()
         try:
             return (yield from self.application.run(
                 self.procedure.finish, self.procedure.finish_attempt))

@@ -18,7 +18,7 @@ class Calm:
         self.began = None           # virtual time; None: it is not calm
         self.ends = float('inf')
         self.killed_until = 0.0         # a storage that the operator has ended is back by then
-        self._held_until = 0.0          # when the last pause after a vote ended
+        self._held_until = 0.0          # waits until then are excused
         self._times = []
         self._committed = 0
         self._overtaken = 0             # imports: their tids are not above the highest any more
@@ -36,12 +36,11 @@ class Calm:
         """Does it last from then until now?"""
         return self.began is not None and self.began <= began and self.world.now < self.ends
 
-    def locks_were_held(self):
-        """Note that an application has paused after its vote until now, or that the answer to its
-        prefetch was held up.
+    def excuse_waits(self):
+        """Time the open transactions from now on: they may have had to wait until now.
 
-        Such a pause may last into the calm period.  Transactions that are open at its end may have
-        waited for its locks, so they are timed from now on.
+        That is so if an application has paused after its vote or with a reservation, if the answer
+        to its prefetch was held up, or if lost records have left a partition below the floor.
         """
         self._held_until = self.world.now
 

@@ -13,9 +13,11 @@ from collections.abc import Collection
 from random import Random
 from typing import Any
 
+from ..cluster.table.floor import below_floor, floor_of
 from ..cluster.table.partition_table import PartitionTable
 from ..master.node import Master
 from ..protocol.types import CellState, Dispute
+from .calm import Calm
 from .checks import Checks
 from .workloads import Keepsakes
 
@@ -36,6 +38,8 @@ class Losses:
     def __init__(self, sim: Any, rnd: Random, checks: Checks) -> None:
         self.sim, self.rnd, self.checks = sim, rnd, checks
         self.active = False
+        self.calm: Calm | None = None           # of a run that judges the speed of transactions
+        self._is_below_floor = False
         self._open: dict[int, Loss] = {}        # by partition: losses with a dispute in the table
         self._over: list[Loss] = []             # the others …
         self._forgotten: list[Loss] = []        # … and those of them that the cluster forgot
@@ -53,6 +57,7 @@ class Losses:
     # -- what becomes of them -------------------------------------------------------------------
     def _table_in_force(self, master: Master) -> None:
         table = master.tables.base
+        self._excuse_waits(table)
         named = {dispute.row: dispute for dispute in table.disputes}
         for partition, loss in list(self._open.items()):
             cells = table.rows[partition]
@@ -68,6 +73,13 @@ class Losses:
                     self._lose(master, dispute, dispute.right)
         else:
             self._put_back_last_copies(table)
+
+    def _excuse_waits(self, table: PartitionTable) -> None:
+        """Records are also lost in runs that are calm otherwise.  If two copies of a partition are
+        found wrong, its commits have to wait until a later table has one of them back."""
+        if self._is_below_floor and self.calm is not None:
+            self.calm.excuse_waits()
+        self._is_below_floor = bool(below_floor(table, floor_of(table, None)))
 
     def _close(self, partition: int, ids: list[str]) -> None:
         """Close the loss, because the partition no longer has to be compared."""

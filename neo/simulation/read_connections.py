@@ -113,7 +113,7 @@ class ReadConnections:
 
         def receive(answer: Answer, lateness: float) -> None:
             if lateness and self.calm is not None:
-                self.calm.locks_were_held()
+                self.calm.excuse_waits()
             if not process.dead:
                 process.node.now = process.now()
                 then(answer)

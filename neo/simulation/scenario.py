@@ -303,7 +303,9 @@ class Scenario:
         self.workers.add_lasting(LongUploads(rnd, lambda: self.disturbed))
         checks.references = rnd
         checks.pause = self.operator.pause = OFTEN
-        return Losses(self.sim, rnd, checks)
+        losses = Losses(self.sim, rnd, checks)
+        losses.calm = self.calm
+        return losses
 
     def _choose_versions(self, rnd: Random) -> bool:
         """In some runs a cluster is upgraded, node by node as they are started again.  In others

@@ -139,7 +139,8 @@ class Workers:
         application = work.application
         if self.calm.began is None and work.attempt.number % 10 == 0:
             work.pause_after_vote = self.think
-            work.after_pause = self.calm.locks_were_held
+        if work.pause_after_vote or work.retry is not None:     # others wait for its locks
+            work.after_pause = self.calm.excuse_waits
         try:
             yield from self._told(work.attempt, self._timed(work, workload.transact(work, rnd)))
         except (NoObject, NoRevision) as error:

@@ -95,7 +95,7 @@ def complaints_after_a_pause(delay):
     calm = Calm(world)
     calm.begin()
     world.run_for(3)
-    calm.locks_were_held()
+    calm.excuse_waits()
     world.run_for(delay)
     for _ in range(ENOUGH):
         calm.ended(began=0, paused=0, committed=True)
@@ -116,6 +116,11 @@ def test_waiting_beyond_a_pause_is_found():
 @pytest.mark.release
 def test_a_seed_in_which_a_pause_blocks_three_transactions():
     assert not Run(52170)().violations
+
+
+@pytest.mark.release
+def test_a_seed_in_which_commits_wait_at_the_floor_and_for_a_reservation():
+    assert not Run(125)().violations
 
 
 # -- the answer to a prefetch is held up, which is a fault ---------------------------------------
