@@ -14,7 +14,8 @@ from neo.server.supervision.health_port import HealthPort
 
 from ..daemons import DEADLINE, wait_for
 
-SCRIPT = Path(__file__).parents[3] / 'deploy/container/neoserver'
+ROOT = Path(__file__).parents[3]
+SCRIPT = ROOT / 'deploy/container/neoserver'
 FULL_CHECK = 'the program got --health\n'
 
 
@@ -68,3 +69,22 @@ def test_the_script_gets_no_pass_from_an_unhealthy_server(tmp_path, monkeypatch,
         assert select.select([listener], [], [], DEADLINE)[0]
         port.answer(lambda: 'neostorage hangs')
         assert output.result() == FULL_CHECK
+
+
+def test_the_script_finds_the_program_with_any_path(tmp_path, check):
+    environment = {'PATH': str(tmp_path / 'bin'), 'NEO_DIR': str(tmp_path)}
+    assert check(SimpleNamespace(environment=environment)) == FULL_CHECK
+
+
+def test_a_clone_on_windows_keeps_the_line_ends_of_the_script(tmp_path):
+    """Docker Desktop builds from such a clone, and no kernel finds `bash\\r`."""
+    script = tmp_path / SCRIPT.relative_to(ROOT)
+    script.parent.mkdir(parents=True)
+    shutil.copy(SCRIPT, script)
+    shutil.copy(ROOT / '.gitattributes', tmp_path)
+    git = 'git', '-C', tmp_path, '-c', 'core.autocrlf=true'
+    subprocess.check_call([*git, 'init', '--quiet'])
+    subprocess.check_call([*git, 'add', '.'])
+    script.unlink()
+    subprocess.check_call([*git, 'checkout', '.'])
+    assert b'\r' not in script.read_bytes()
