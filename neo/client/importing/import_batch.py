@@ -6,7 +6,6 @@ from typing import Any, Protocol
 from ...cluster.ids import without_chunks
 from ...cluster.table.partition_table import PartitionTable
 from ...protocol.types import MAX_ID, MAX_OID, Imported, Record, StoredMetadata
-from ..commit.part import take_batch
 from ..commit.retry import TIMES
 from ..commit.states import VOTED
 from ..commit.transactions import Committer, Importing, Transaction, Waiting
@@ -104,7 +103,7 @@ class Import(Operation):
             self.fail(client, transaction.error)
             return
         while records:
-            if not transaction.add(client, take_batch(records, client.amounts), internal=True).done:
+            if not transaction.add(client, records.popleft(), internal=True).done:
                 return
         if self.giving is not None:
             self.giving.succeed(client)

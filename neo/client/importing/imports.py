@@ -5,7 +5,7 @@ from operator import index
 from typing import Any
 
 from ...protocol.packets import ReportMigration
-from ..commit.part import total_size
+from ..commit.part import size_of
 from ..commit.retry import TIMES
 from ..core.primary_requests import Question
 from ..encoding.compression import Compressor
@@ -86,7 +86,7 @@ class Imports:
             self._ledger.admit(prepared[0][0])
             metadata = describe(prepared, preparation.streamed_oids)
             records = [record for *_, found in prepared for record in found]
-            batch.add(records, total_size(records))
+            batch.add(records, sum(map(size_of, records)))
             for stream in preparation.streams:
                 batch.stream(stream)
             batch.end(metadata)

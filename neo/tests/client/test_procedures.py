@@ -11,7 +11,7 @@ from neo.client.encoding.compression import uncompressed
 from neo.client.exception import SiteChanged
 from neo.client.history.scans import Regroup
 from neo.protocol import limits
-from neo.protocol.packets import Abort, Conflict, Vote
+from neo.protocol.packets import Abort, Conflict, Store, Vote
 from neo.protocol.types import ErrorCode
 from neo.simulation.access import SimulatedAccess
 
@@ -42,6 +42,14 @@ def test_records_stay_in_the_buffer_while_a_storage_has_no_room() -> None:
     waiting = c.run(commit.store_all, [record(oid, 0, BIG) for oid in range(room + 2)])
     assert waiting is not None
     assert len(commit.transaction.buffer) >= 2
+
+
+def test_a_large_transaction_travels_in_full_batches() -> None:
+    c, commit, storage = begun()
+    for oid in range(100):
+        c.run(commit.store, record(oid, 0, bytes(limits.STORE_BATCH // 10)))
+    batches = [packet.records for packet, _ in storage.heard if type(packet) is Store]
+    assert list(map(len, batches)) == [9] * 11
 
 
 def test_an_interrupted_vote_cannot_be_repeated() -> None:

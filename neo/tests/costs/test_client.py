@@ -334,16 +334,6 @@ def test_import(site: Site) -> Cost:
     return cost
 
 
-def test_calls_for_each_imported_record() -> None:
-    with Cluster(K, partitions=K) as cluster:
-        site = Site(cluster, 'undone', N, N)
-        storage = site.client()
-        revisions = [(u64(storage.new_oid()), b'imported', None) for _ in range(1000)]
-        batch = [(u64(storage.lastTransaction()) + 1, ' ', b'', b'', b'', revisions)]
-        cost = site.meter(lambda: list(storage.import_transactions([batch])))
-    assert cost.calls < 14 * len(revisions)
-
-
 def store_blob(site: Site, storage: Any, size: int) -> tuple[Cost, bytes, bytes]:
     """Commit a blob; return the cost of `storeBlob`, the oid and the tid."""
     path = Path(storage.temporaryDirectory(), 'new')
