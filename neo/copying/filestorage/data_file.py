@@ -9,7 +9,7 @@ from typing import BinaryIO, NamedTuple
 
 from ZODB.FileStorage import FileIterator, packed_version
 from ZODB.FileStorage.FileStorage import Record, TransactionRecord
-from ZODB.FileStorage.format import DATA_HDR, DATA_HDR_LEN, CorruptedError
+from ZODB.FileStorage.format import DATA_HDR_LEN, CorruptedError
 from ZODB.POSException import POSKeyError
 from ZODB.utils import p64, u64
 
@@ -20,7 +20,6 @@ from ..private_names import check_filestorage
 from .mentions import Mentions
 from .revision_chains import RevisionChains
 
-HEADER = Struct(DATA_HDR)               # of a record
 OID_AND_LENGTH = Struct('>Q26xQ')       # in the header of a record
 POINTER = 8                             # bytes that a record without data has instead
 _FIRST = len(packed_version)            # the place of the first transaction
@@ -30,15 +29,6 @@ _REMEMBERED = 10_000                    # transactions whose places are kept
 # What ZODB raises if a header, or a pointer to earlier data, makes no sense.  A wrong pointer can
 # make it read any bytes as a length.
 NONSENSE = CorruptedError, ValueError, OverflowError, MemoryError, POSKeyError
-_new = tuple.__new__                    # of a named tuple, in half of the time
-
-
-class FileRecord(NamedTuple):
-    """A record, with the names of ZODB."""
-    oid: bytes
-    tid: bytes
-    data: bytes | None
-    data_txn: bytes | None
 
 
 class Outline(NamedTuple):
@@ -115,26 +105,14 @@ class DataFile:
         return False
 
     # -- records ----------------------------------------------------------------------------------
-    def records(self, transaction: TransactionRecord) -> list[FileRecord]:
-        """ZODB's iterator takes four times as long, so it only follows the pointers of undos."""
-        file = transaction._file
-        records = []
-        place = file.seek(transaction._pos)
-        while place < transaction._tend:
-            header = file.read(DATA_HDR_LEN)
-            if len(header) < DATA_HDR_LEN:
-                raise self._damaged(place)
-            oid, tid, _, owner, version, size = HEADER.unpack(header)
-            end = place + DATA_HDR_LEN + (size or POINTER)
-            if end > transaction._tend or owner != transaction._tpos or version:
-                raise self._damaged(place)
-            if size:
-                records.append(_new(FileRecord, (oid, tid, file.read(size), None)))
-            else:
-                undo = self.record_at(transaction, place)
-                records.append(FileRecord(oid, tid, undo.data, undo.data_txn))
-                file.seek(end)
-            place = end
+    def records(self, transaction: TransactionRecord) -> list[Record]:
+        iterator = iter(transaction)
+        try:
+            records = list(iterator)
+        except NONSENSE:
+            raise self._damaged(iterator._pos)
+        if iterator._pos != iterator._tend:
+            raise self._damaged(iterator._pos)
         return records
 
     def record_at(self, transaction: TransactionRecord, place: int) -> Record:
