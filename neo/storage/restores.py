@@ -14,11 +14,10 @@ def digest_history(node: Queried, peer: Peer, packet: DigestHistory, request_id:
     page = packet.stop, node.placement, packet.rows, node.amounts.fill_rows, node.amounts.fill_chunk
     if packet.metadata:
         found, tid = node.query(node.engine.transactions, packet.start, *page)
-        following = tid and RecordPosition(tid, None)
-        digest = digests.of_metadata(found, packet.uses_xxh3)
+        digest, following = digests.of_metadata(found), tid and RecordPosition(tid, None)
     else:
         found, following = node.query(node.engine.records, packet.start, packet.after_oid, *page)
-        digest = digests.of_records(found, packet.uses_xxh3)
+        digest = digests.of_records(found)
     node.answer(peer, request_id, DigestHistory.Answer(digest.to_bytes(16), following))
 
 

@@ -16,7 +16,6 @@ from ...client.exception import NEOStorageError
 from ...client.importing.bulk import BulkWriter
 from ...client.importing.import_batch import BROUGHT_BACK
 from ...cluster.records.digests import MODULUS
-from ...cluster.table.cluster_version import is_finalized
 from ...cluster.table.facts import Facts
 from ...cluster.table.partition_table import PartitionTable
 from ...protocol.checksum import checksum
@@ -68,7 +67,6 @@ class ClusterRestore(Restore):
         rules = self._rules._replace(keeps_chunks=self._rules.for_standby or not in_bucket)
         self._rules = rules
         self._key = self._key_of(rules)
-        self._uses_xxh3 = is_finalized(self.target.client.internals.table())
         self._verified = Checkpoint(self.source.plan.kept)
         key, checkpoint = self._checkpoint(facts)
         if key == self._key:
@@ -141,9 +139,8 @@ class ClusterRestore(Restore):
         doing = 'comparing' if compares else 'copying'
         self.progress.start(doing, stored.bytes_up_to(after), stored.bytes_up_to(last), True)
         scale = SCALE if self._segment >= SEGMENT else 1
-        portions = Portions(self.source, self.target, self._rules, removals, compares, scale,
-                            self._uses_xxh3)
-        with _thread('read') as reader, _thread('verify') as verifier, closing(portions):
+        with _thread('read') as reader, _thread('verify') as verifier, closing(Portions(
+                self.source, self.target, self._rules, removals, compares, scale)) as portions:
             read = self._watched(ahead(reader, portions.read(after, last), AHEAD))
             if compares:
                 self._verify(verifier, read, last)
@@ -156,7 +153,7 @@ class ClusterRestore(Restore):
         for portion in portions:
             self._update(portion.position, count)
             count += len(portion.described)
-            yield portion.completed(self._uses_xxh3)
+            yield portion.completed()
 
     # -- importing --------------------------------------------------------------------------------
     def _imported(self, portions: Iterator[Portion],
@@ -221,7 +218,7 @@ class ClusterRestore(Restore):
             asked.popleft().result()
 
     def _check(self, start: Checkpoint, reached: Checkpoint, digest: int) -> None:
-        stored = digest_of(self.target.client.internals, start.tid, reached.tid, self._uses_xxh3)
+        stored = digest_of(self.target.client.internals, start.tid, reached.tid)
         if stored != digest % MODULUS:
             raise Mismatch('in the transactions after %#018x, up to %#018x'
                            % (start.tid, reached.tid))

@@ -4,7 +4,6 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import closing, contextmanager, suppress
 from functools import partial
 from hashlib import sha256
-from operator import attrgetter
 from tempfile import SpooledTemporaryFile, TemporaryFile
 from typing import IO, Any, NamedTuple
 
@@ -28,13 +27,12 @@ from ...history.records import PACKED
 from ...protocol.checksum import NO_DATA, checksum, record_checksum
 from ...protocol.limits import BLOB_CHUNK, MiB
 from ...protocol.types import (CHUNKS, MAX_OID, REMOVED_BY_PACK, Encoding, Imported, Record,
-                               StoredMetadata, StoredRecord)
+                               StoredMetadata)
 from ..cluster.restored import RestoredCluster
 from .removals import Removals
 from .source import BackupSource
 
 _new = tuple.__new__            # of a named tuple, in half of the time
-_AS_STORED = attrgetter(*StoredRecord._fields)
 
 
 class Mismatch(Exception):
@@ -58,11 +56,11 @@ class Portion(NamedTuple):
     position: int               # in the backup, after it
     highest: int                # oid, up to the last transaction
 
-    def completed(self, uses_xxh3: bool) -> 'Portion':
+    def completed(self) -> 'Portion':
         """Wait for the uploads, and return the portion with their records."""
         records = [upload() for upload in self.uploads]
         return self._replace(records=self.records + records, uploads=[],
-                             digest=self.digest + _digest(records, uses_xxh3))
+                             digest=self.digest + _digest(records))
 
 
 class Content(NamedTuple):
@@ -86,7 +84,7 @@ class Portions:
     A batch has the bytes of `scale` portions."""
 
     def __init__(self, source: BackupSource, target: RestoredCluster, rules: Rules,
-                 removals: Removals, has_them: bool, scale: int, uses_xxh3: bool) -> None:
+                 removals: Removals, has_them: bool, scale: int) -> None:
         self._source = source
         self._stored = source.stored
         self._target_name = target.name
@@ -94,7 +92,6 @@ class Portions:
         self._removals = removals
         self._has_them = has_them
         self._scale = scale
-        self._uses_xxh3 = uses_xxh3
         self._compress = None if rules.compress is None else compressor(rules.compress)
         self._cluster = target.client.internals
         self._table = self._cluster.table()
@@ -102,10 +99,8 @@ class Portions:
         self._uploads: list[Callable[[], Record]] = []
         self._records: list[Record] = []        # of this portion
         self._described: list[tuple[StoredMetadata, Imported]] = []     # of this batch
-        self._size = self._batch_records = 0
-        self._batch_size = 0                    # without this portion
+        self._size = self._batch_size = self._batch_records = 0
         self._written: list[int] = []           # the oids of this transaction
-        self._deleted: list[int] = []           # those of them without data
 
     def close(self) -> None:
         self._uploader.close()
@@ -117,34 +112,36 @@ class Portions:
     def read(self, after: int, last: int) -> Iterator[Portion]:
         """Yield the portions of the transactions above `after`, up to `last`."""
         for metadata, entries in self._stored.by_transaction(after, last):
+            highest = self._removals.highest
             self._written = []
-            self._deleted = []
             removed: list[int] = []
             for record in self._converted(metadata.tid, entries, removed):
                 if is_full(self._size, len(self._records)):
                     yield self._portion([])
-                self._add(record)
-            self._end(metadata, removed)
-            batch_size = self._batch_size + self._size
-            if is_full(batch_size // self._scale, self._batch_records, len(self._described)):
+                if type(record) is Upload:
+                    self._uploads.append(record.wait)
+                    self._count(record.oid, True, RECORD_OVERHEAD + record.size)
+                else:
+                    self._add(record)
+            self._end(metadata, removed, highest)
+            if is_full(self._batch_size // self._scale, self._batch_records, len(self._described)):
                 yield self._last_portion()
         if self._described:
             yield self._last_portion()
 
-    def _add(self, record: Record | Upload) -> None:
-        self._written.append(record.oid)
-        if isinstance(record, Upload):
-            self._uploads.append(record.wait)
-            self._size += RECORD_OVERHEAD + record.size
-            return
+    def _add(self, record: Record) -> None:
+        oid, _, _, _, _, data, _ = record
         self._records.append(record)
-        self._size += RECORD_OVERHEAD + len(record.data or b'')
-        if record.data is None:
-            self._deleted.append(record.oid)
+        self._count(oid, data is not None, RECORD_OVERHEAD + len(data or b''))
 
-    def _end(self, metadata: StoredMetadata, removed: list[int]) -> None:
-        highest = self._removals.highest
-        self._removals.see(without_chunks(self._written), without_chunks(self._deleted))
+    def _count(self, oid: int, exists: bool, size: int) -> None:
+        if oid < CHUNKS:
+            self._removals.see(oid, exists)
+        self._written.append(oid)
+        self._size += size
+        self._batch_size += size
+
+    def _end(self, metadata: StoredMetadata, removed: list[int], highest: int) -> None:
         tid, _, status, user, description, extension, oids = metadata
         for_standby = self._rules.for_standby
         lost = self._stored.lost_records.get(tid, ())
@@ -162,26 +159,26 @@ class Portions:
                 status = PACKED         # an undo would go back to what may be missing
         self._described.append((StoredMetadata(tid, 0, status, user, description, extension, oids),
                                 Imported(tid, written)))
-        texts = len(user) + len(description) + len(extension)
-        self._size += RECORD_OVERHEAD + texts + 9 * len(oids)
+        size = RECORD_OVERHEAD + len(user) + len(description) + len(extension) + 9 * len(oids)
+        self._size += size
+        self._batch_size += size
         self._batch_records += len(written)
 
     def _portion(self, described: list[tuple[StoredMetadata, Imported]]) -> Portion:
-        digest = _digest(self._records, self._uses_xxh3)
-        digest += digests.of_metadata([metadata for metadata, _ in described], self._uses_xxh3)
+        digest = _digest(self._records)
+        digest += digests.of_metadata([metadata for metadata, _ in described])
         portion = Portion(self._records, self._uploads, described, self._size, digest,
                           self._stored.read_bytes, self._removals.highest)
         self._records = []
         self._uploads = []
-        self._batch_size += self._size
         self._size = 0
         return portion
 
     def _last_portion(self) -> Portion:
-        portion = self._portion(self._described)
+        described = self._described
         self._described = []
         self._batch_size = self._batch_records = 0
-        return portion
+        return self._portion(described)
 
     # -- records ----------------------------------------------------------------------------------
     def _converted(self, tid: int, entries: Iterator[Entry],
@@ -349,8 +346,9 @@ class Spool:
             self._file.close()
 
 
-def _digest(records: list[Record], uses_xxh3: bool) -> int:
-    return digests.of_records(map(_AS_STORED, records), uses_xxh3)
+def _digest(records: list[Record]) -> int:
+    return digests.of_records([(oid, tid, encoding, expected, data, data_tid)
+                               for oid, _, tid, encoding, expected, data, data_tid in records])
 
 
 def _once(records: Iterable[Any], seen: set[int]) -> Iterator[Any]:

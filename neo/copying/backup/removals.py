@@ -1,6 +1,6 @@
 """A restore replaces some of the records that a pack has removed by deletions, so that no deleted
 object returns, and no oid is reused."""
-from collections.abc import Callable, Collection, Iterable
+from collections.abc import Callable, Iterable
 
 from ...backup.store.entries import PAGE, Oids
 
@@ -17,14 +17,12 @@ class Removals:
         self._deleted = Oids()
         self._asked: set[int] = set()       # pages
 
-    def see(self, written: Collection[int], deleted: Iterable[int]) -> None:
-        """Note the objects that a transaction has written, and which of them it has deleted."""
-        self._existing.add_objects(written)
-        self.highest = max(self.highest, max(written, default=-1))
-        for oid in deleted:
-            self._existing.set(oid, False)
-            if oid <= self._highest_earlier:
-                self._deleted.set(oid, True)
+    def see(self, oid: int, exists: bool) -> None:
+        self._existing.set(oid, exists)
+        if oid > self.highest:
+            self.highest = oid
+        elif not exists and oid <= self._highest_earlier:
+            self._deleted.set(oid, True)
 
     def deletions(self, removed: list[int], highest: int) -> list[int]:
         """Return the objects to delete in a transaction that lacks these records, and before which
@@ -35,7 +33,8 @@ class Removals:
         if removed and max(removed) > highest:
             # Its oid must not be reused: --object would confuse the two objects.
             found.append(max(removed))
-        self.see(found, found)
+        for oid in found:
+            self.see(oid, False)
         return found
 
     def _exists(self, oid: int) -> bool:

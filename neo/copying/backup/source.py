@@ -137,7 +137,7 @@ class BackupSource(Source):
             if data_tid is not None and self.stored.is_packed(data_tid):
                 data_tid = None
             revisions.append(Revision(oid, data, data_tid))
-        removals.see(past.oids(), [oid for oid, data, _ in past.revisions if data is None])
+            removals.see(oid, data is not None)
         return revisions
 
     def oid_was_used(self, oid: int) -> None:

@@ -18,8 +18,8 @@ class DigestChunk(Chunk):
     __slots__ = ()
 
     def __init__(self, metadata: bool, partitions: tuple[int, ...],
-                 position: tuple[int, int | None], stop: int, uses_xxh3: bool) -> None:
-        super().__init__(DigestHistory(metadata, *position, stop, partitions, uses_xxh3))
+                 position: tuple[int, int | None], stop: int) -> None:
+        super().__init__(DigestHistory(metadata, *position, stop, partitions))
 
     def makes_sense(self, answer: Any) -> bool:
         position = RecordPosition(self.packet.start, self.packet.after_oid)
@@ -47,12 +47,12 @@ class Existing(RowsRead):
         self.succeed(client, answer.oids)
 
 
-def digest_of(cluster: Internals, after: int, last: int, uses_xxh3: bool) -> int:
+def digest_of(cluster: Internals, after: int, last: int) -> int:
     """Return the digest of the transactions above `after`, up to `last`.  One copy of each record
     is read and checked against its checksum.  Raises BrokenData."""
     digest = 0
     for metadata in True, False:
-        fetch = Pages(partial(DigestChunk, metadata, stop=last + 1, uses_xxh3=uses_xxh3), last + 1)
+        fetch = Pages(partial(DigestChunk, metadata, stop=last + 1), last + 1)
         digest += sum(chunks(cluster.access, fetch, cluster.history.groups(), (after + 1, None)))
     return digest % MODULUS
 
