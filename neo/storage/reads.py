@@ -19,8 +19,6 @@ from .serve_clients import available, park
 CLIENT, STORAGE = NodeKind.CLIENT, NodeKind.STORAGE
 RUNNING = ClusterState.RUNNING
 LOOKED_UP = 100         # objects, before it is looked whether the answer is long enough
-# So many pages in one.  With more, glibc would release their memory and fault it in again.
-LARGE_PAGE = 3
 
 
 def not_readable(node, row):
@@ -195,8 +193,6 @@ def list_records(node, peer, packet, request_id):
         node.answer(peer, request_id, ListRecords.Answer([], next, sizes=sizes))
         return
     chunk = (small_chunk_for if packet.background else chunk_for)(node, peer)
-    if packet.is_large and peer.kind == STORAGE and not node.has_active_clients():
-        chunk = [amount * LARGE_PAGE for amount in chunk]
     by_columns = packet.columns and peer.kind == STORAGE
     try:
         records, next = node.engine.records(

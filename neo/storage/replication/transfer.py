@@ -24,7 +24,6 @@ from .tombstones import Tombstones
 from .watermarks import Cells
 
 PAGES = 2                       # of one job, requested or waiting to be written
-AMPLE = 1 << 30                 # free bytes, with which the worst case of large pages fits
 
 
 class NoSpace(Exception):
@@ -122,11 +121,6 @@ class Transfer(Job):
         elif start <= self.packed.tid:
             self.request = ListTombstones(start, partitions, self.packed)
 
-    def ask(self, node: StorageBase) -> bool:
-        if type(self.request) is ListRecords:
-            self.request.is_large = _accepts_large_pages(node)
-        return super().ask(node)
-
     def unreadable_partition(self, node: StorageBase) -> int | None:
         """Return the partition for which the source lacks a file, if that is the failure."""
         if self.failure and not self.failure[1] and type(self._asked) is ListRecords:
@@ -218,14 +212,6 @@ class Transfer(Job):
         if self._complete >= self.start:
             filling.succeeded(self.source)
         return size
-
-
-def _accepts_large_pages(node: StorageBase) -> bool:
-    """Return whether this is a bulk load in which a longer turn delays nobody."""
-    if not node.engine.index_deferred or node.fill_rate or node.has_active_clients():
-        return False
-    free = node.engine.free_space()
-    return free is None or free > AMPLE
 
 
 def _is_huge(node: StorageBase, records: Any) -> bool:

@@ -100,22 +100,6 @@ def test_a_load_whose_sources_are_gone_builds_its_index(sim: Any) -> None:
     ends_well(sim)
 
 
-@pytest.mark.parametrize('rate', [0, 10 ** 6])
-def test_a_load_takes_large_pages_unless_it_has_a_rate(sim: Any, rate: int) -> None:
-    sim.start().kill('S3')
-    for _ in range(60):
-        sim.wait(commit(sim))
-    sim.kill('C1', 'C2')                # they would count as active when they connect
-    sim.restart('S3')
-    sim.world.node('S3').fill_rate = rate
-    assert sim.run_for(10, lambda: is_deferred(sim))
-    assert sim.run_for(10, lambda: not is_deferred(sim))
-    sim.restart()
-    ends_well(sim)
-    ordinary = 60 * OBJECTS * 2 // 3 // 5       # pages, for two thirds of the partitions
-    assert (sim.world.counts['ListRecords'] < ordinary / 2) == (not rate)
-
-
 def import_batch(sim: Any) -> None:
     def run() -> Any:
         work = sim.work('C1')
