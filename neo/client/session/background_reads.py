@@ -12,7 +12,8 @@ from time import monotonic
 from ...cluster.nodes.node import Peer
 from ...protocol.packets import ReadSnapshot
 from ...runtime.driver import IN, OUT
-from ...runtime.threads.blocking import BlockingConnection, NoAnswer, is_failure
+from ...runtime.network.connection import is_failure
+from ...runtime.threads.blocking import BlockingConnection, NoAnswer
 from ...runtime.threads.threaded import ThreadedNode
 from ..load.connections import Answer
 from .read_connections import ReadConnections

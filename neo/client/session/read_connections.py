@@ -22,10 +22,11 @@ from ...protocol.errors import ProtocolError
 from ...protocol.packets import Error, LeaveTrail, ReadSnapshot
 from ...protocol.types import NodeKind
 from ...protocol.versions import READ
+from ...runtime.network.connection import is_failure
 from ...runtime.security.protection import Protection, protection_at
 from ...runtime.system import clock
 from ...runtime.system.forks import here
-from ...runtime.threads.blocking import Abandoned, BlockingConnection, NoAnswer, is_failure
+from ...runtime.threads.blocking import Abandoned, BlockingConnection, NoAnswer
 from ...runtime.threads.threaded import ThreadedNode
 from ..core.client import Client
 from ..exception import NEOStorageError

@@ -8,6 +8,7 @@ import socket
 from collections import deque
 from contextlib import suppress
 from itertools import islice
+from traceback import walk_tb
 
 from ...cluster.nodes.events import Accepted, Closed, Progress, Received, Speaks
 from ...platforms import IS_LINUX
@@ -27,6 +28,15 @@ _NOTSENT_LOWAT = getattr(socket, 'TCP_NOTSENT_LOWAT', 25)
 
 class ConnectionLost(Exception):
     """The other side, or the network, has ended it; the message says how."""
+
+
+def is_failure(error: BaseException) -> bool:
+    """Return whether the network or the other side has caused this exception.  Otherwise it is an
+    interrupt: signal handlers often raise TimeoutError, which is an OSError."""
+    if isinstance(error, OSError) and error.errno is not None:
+        *_, (frame, _line) = walk_tb(error.__traceback__)
+        return str(frame.f_globals.get('__name__')).startswith('neo.runtime.')
+    return isinstance(error, (ConnectionLost, ProtocolError))
 
 
 def tune(sock):
@@ -118,9 +128,11 @@ class Stream:
         does; raises ConnectionLost."""
         try:
             size = self.socket.recv_into(buffer)
-        except (BlockingIOError, InterruptedError):
+        except BlockingIOError:
             return None
         except OSError as error:
+            if not is_failure(error):
+                raise
             raise ConnectionLost(error.strerror or str(error))
         if not size:
             raise ConnectionLost('the other side has closed the connection')
@@ -151,10 +163,10 @@ class Stream:
                 self._remove(sent)
                 if sent < size:
                     return
-        except (BlockingIOError, InterruptedError):
+        except BlockingIOError:
             pass
-        except OSError:
-            self._break()
+        except OSError as error:
+            self._send_failed(error)
 
     def frames(self):
         """All that waits to be sent, as it was given to `send`: the same one to many is there once.
@@ -179,6 +191,12 @@ class Stream:
                 output.appendleft(memoryview(first)[sent:])
                 return
             sent -= len(first)
+
+    def _send_failed(self, error):
+        """A signal handler may have raised the error after the bytes left, so never repeat them."""
+        self._break()
+        if not is_failure(error):
+            raise error
 
     def _break(self):
         # The peer may have said why it left, before it did: that is read before the end is told.
@@ -237,10 +255,10 @@ class Connection(Stream):
         if not self.queued:
             try:
                 sent = self.socket.send(frame, NO_SIGNAL)
-            except (BlockingIOError, InterruptedError):
+            except BlockingIOError:
                 pass
-            except OSError:
-                self._break()           # a signal handler may have raised it after the frame left
+            except OSError as error:
+                self._send_failed(error)
         if sent < len(frame):
             Stream.send(self, memoryview(frame)[sent:])
         return not self.queued

@@ -10,7 +10,6 @@ from collections.abc import Iterator
 from contextlib import suppress
 from math import inf
 from time import monotonic
-from traceback import walk_tb
 from typing import Any
 
 from ...platforms import IS_LINUX
@@ -38,15 +37,6 @@ class NoAnswer(ConnectionLost):
 
 class Abandoned(ConnectionLost):
     """The answer was not worth a longer wait, although the other side may be working."""
-
-
-def is_failure(error: BaseException) -> bool:
-    """Return whether the network or the other side has caused this exception.  Otherwise it is an
-    interrupt: signal handlers often raise TimeoutError, which is an OSError."""
-    if isinstance(error, OSError) and error.errno is not None:
-        *_, (frame, _line) = walk_tb(error.__traceback__)
-        return str(frame.f_globals.get('__name__')).startswith('neo.runtime.')
-    return isinstance(error, (ConnectionLost, ProtocolError))
 
 
 class _Socket(_socket.socket):
