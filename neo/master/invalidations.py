@@ -1,9 +1,8 @@
 """Invalidations on their way to clients (docs/design/transactions.md, "Invalidations").
 
 One write per client and commit would be most of a primary's work.  So the invalidations of a turn
-are sent together, and those of several turns if clients are many or use `server-sync`.  A client
-receives its pending invalidations before any other packet, so it cannot tell this from a slower
-network.
+are sent together, and with many clients those of several turns.  A client receives its pending
+invalidations before any other packet, so it cannot tell this from a slower network.
 """
 from collections.abc import Collection
 from itertools import groupby
@@ -29,7 +28,6 @@ class Invalidations:
         self._size = 0                  # transactions and oids in `_pending`
         self._due = 0.0                 # until then, invalidations are held back
         self._timer_is_set = False
-        self.is_polled = False          # a client has sent Sync since the last write to all
 
     def add(self, author: Peer, changes: Collection[tuple[int, Collection[int]]],
             sequence: int = 0) -> None:
@@ -74,16 +72,9 @@ class Invalidations:
                 self._node.batch.effects.append(
                     Broadcast([peer.connection for peer in peers], pending[start:]))
         self._due = self._node.now + self._interval(starts)
-        self.is_polled = False
 
     def _interval(self, clients: Collection[Peer]) -> float:
         """Return the seconds between two writes to all clients."""
-        amounts = self._amounts
-        interval = 0.0
-        if len(clients) >= amounts.many_clients:
-            interval = min(len(clients) * amounts.delay_per_client, amounts.invalidation_delay)
-        if self.is_polled:
-            # Each `begin()` fetches them.  An earlier write would only wake the clients, just
-            # when the next commit needs the cores.
-            interval = max(interval, limits.POLLED_DELAY)
-        return interval
+        if len(clients) < self._amounts.many_clients:
+            return 0.0
+        return min(len(clients) * self._amounts.delay_per_client, self._amounts.invalidation_delay)

@@ -48,16 +48,15 @@ def test_nothing_is_held_back_with_few_clients() -> None:
     assert [busy.commit()] == tids(busy.reader) == tids(busy.clients[-1])
 
 
-def test_a_few_clients_are_not_woken_while_they_use_server_sync() -> None:
+def test_server_sync_delays_nobody() -> None:
+    """A transaction that begins implicitly, or without server-sync, fetches no invalidations."""
     busy = Busy(clients=3)
-    busy.writer.say(Sync())
-    committed = [busy.commit() for _ in range(3)]
-    assert tids(busy.reader) == committed[:1]
-    busy.talk.wait(limits.POLLED_DELAY)
-    assert tids(busy.reader) == committed
-
-    committed += [busy.commit() for _ in range(2)]      # without another sync
-    assert tids(busy.reader) == committed
+    committed = []
+    for _ in range(3):
+        busy.writer.say(Sync())
+        busy.reader.say(Sync())
+        committed.append(busy.commit())
+        assert tids(busy.reader) == tids(busy.clients[-1]) == committed
 
 
 @pytest.mark.parametrize('packet, reply', [

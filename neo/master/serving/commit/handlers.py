@@ -45,7 +45,6 @@ def sync(master: MasterWithServing, peer: Peer, packet: Sync, request_id: int) -
     serving = master.serving
     if peer.version < master.tables.in_force.version:       # a follower: see admission.py
         raise Refused(ErrorCode.VERSION, '%s: %s' % (master.cluster.name, TOO_OLD))
-    master.invalidations.is_polled = True
 
     def confirmed() -> None:
         if peer.connection in master.peers:
