@@ -3,11 +3,7 @@ its knowledge, and this master would then miss the latest commits.
 
 If half of the voters state, after the request arrived, that they have promised no higher term, no
 other master had a majority before it.
-
-Every `begin()` needs this.  In a site of three servers, the masters are half of the voters, so the
-storages are asked only when the masters are slow (docs/design/masters.md, "Split brain").
 """
-from collections.abc import Collection
 
 from ...cluster.nodes.context import Context
 from ...cluster.nodes.node import Node, Peer
@@ -16,18 +12,13 @@ from ...protocol.packets import ConfirmTerm, Error
 from ..members import Members
 from ..tables import Tables, Then
 
-QUICK = 0.001           # seconds: masters that have confirmed so fast are asked alone next time
-PATIENCE = 0.005        # seconds until the storages are asked after all
-ASK_STORAGES = 'confirm term'   # timer
-
 
 class ConfirmationRound(Context):
 
-    __slots__ = 'voters', 'confirmed', 'then', 'began'
+    __slots__ = 'voters', 'confirmed', 'then'
 
-    def __init__(self, voters: tuple[str, ...], then: list[Then], began: float) -> None:
+    def __init__(self, voters: tuple[str, ...], then: list[Then]) -> None:
         self.voters, self.then = voters, then
-        self.began = began
         self.confirmed: set[str] = set()
 
     def refused(self, node: Node, peer: Peer, error: Error) -> None:
@@ -41,7 +32,6 @@ class Confirmation:
         self._node, self._members, self._tables = node, members, tables
         self._round: ConfirmationRound | None = None
         self._waiting: list[Then] = []
-        self._masters_suffice = False   # they alone have just confirmed a round, and quickly
 
     def ask(self, function: Then) -> None:
         """Call `function` once this master is confirmed as primary; never, if it is not."""
@@ -55,31 +45,16 @@ class Confirmation:
     def _begin(self) -> None:
         node, table = self._node, self._tables.in_force
         waiting, self._waiting = self._waiting, []
-        this = self._round = ConfirmationRound(table.voters(), waiting, node.now)
-        if self._masters_suffice:
-            self._masters_suffice = False
-            self._ask(this, table.masters)
-            node.set_timer(ASK_STORAGES, node.now + PATIENCE,
-                           lambda node: self._ask(this, table.readers()))
-        else:
-            self._ask(this, this.voters)
-        self.confirm(this, node.id)
-
-    def _ask(self, round: ConfirmationRound, voters: Collection[str]) -> None:
-        if round is not self._round:
-            return
-        packet = ConfirmTerm(self._tables.in_force.term)
+        voters = table.voters()
+        this = self._round = ConfirmationRound(voters, waiting)
         for id, peer in self._members.reached().items():
             if id in voters:
-                self._node.ask(peer, packet, round)
+                node.ask(peer, ConfirmTerm(table.term), this)
+        self.confirm(this, node.id)
 
     def confirm(self, round: ConfirmationRound, id: str) -> None:
         round.confirmed.add(id)
-        quorum = half(round.voters)
-        if agree(round.confirmed, quorum):
-            if self._node.now < round.began + QUICK:
-                masters = round.confirmed.intersection(self._tables.in_force.masters)
-                self._masters_suffice = agree(masters, quorum)
+        if agree(round.confirmed, half(round.voters)):
             then, round.then = round.then, []
             if round is self._round:
                 self._round = None

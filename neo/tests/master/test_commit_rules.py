@@ -4,7 +4,6 @@ from typing import Any
 import pytest
 
 from neo.cluster.ids import tid_at
-from neo.master.leading.still_primary import PATIENCE, QUICK
 from neo.protocol.limits import CLOCK_TOLERANCE, TTID_BITS
 from neo.protocol.packets import (CannotReach, ClientIsSilent, ConfirmTerm, Error, Finish, Lock,
                                   Sync, TakeTtids)
@@ -93,39 +92,12 @@ def confirm(*voters: Any) -> None:
         voter.reply(ConfirmTerm, True)
 
 
-@pytest.mark.parametrize('seconds', [0, QUICK])
-def test_quick_masters_confirm_a_sync_without_the_storages(seconds: float) -> None:
-    talk, storages, *masters = primary(all_vote=True)
-    talk.pace = 1e-5
-    client = talk.client()
-    client.say(Sync())
-    confirm(*storages)
-    client.take(Sync.Answer)
-    talk.wait(seconds)
-    confirm(*masters)
-
-    client.say(Sync())
-    confirm(masters[0])
-    assert not client.hears(Sync.Answer)
-    confirm(masters[1])
-    assert client.hears(Sync.Answer)
-    talk.wait(PATIENCE)
-    assert bool(storages[0].hears(ConfirmTerm)) == bool(seconds)
-
-
-def test_a_frozen_master_delays_only_one_sync() -> None:
+def test_a_master_that_freezes_delays_no_sync() -> None:
     talk, (storage, _), working, frozen = primary(all_vote=True)
     talk.pace = 1e-5
     client = talk.client()
     client.say(Sync())
     confirm(working, frozen, storage)
-    client.take(Sync.Answer)
-
-    client.say(Sync())
-    confirm(working)
-    assert not storage.hears(ConfirmTerm) and not client.hears(Sync.Answer)
-    talk.wait(PATIENCE)
-    confirm(storage)
     client.take(Sync.Answer)
 
     client.say(Sync())
