@@ -31,10 +31,16 @@ class Channel:
     def received(self) -> Message:
         """Return the latest value of each field that has arrived since the last call."""
         fields: Message = {}
-        with suppress(OSError):
-            while (message := receive(self.socket)) is not None:
-                fields.update(message)
-        return fields
+        while True:
+            try:
+                message = receive(self.socket)
+            except ConnectionResetError:
+                continue                # the other process has left a message unread
+            except OSError:
+                return fields
+            if message is None:
+                return fields
+            fields.update(message)
 
 
 Main = Callable[[Channel], int]         # returns the exit status

@@ -1,5 +1,6 @@
 """A site may serve before its backup job can save: after a crash, the job first watches the
 record, and after the first start it has no complete backup to add to.  A stop has to wait then."""
+import select
 import threading
 import time
 
@@ -7,7 +8,7 @@ from ...local.forked import Channel
 from ..own_cluster import ELECTION, POLL, OwnCluster
 
 # A new site may stay empty for weeks, and each look costs a handshake.  So after some seconds, it
-# gets fewer looks, for the next of which a stop has to wait.
+# gets fewer looks.
 UNUSED_AFTER = 60.0
 UNUSED_POLL = 3.0
 
@@ -15,9 +16,15 @@ UNUSED_POLL = 3.0
 class Unsaved:
     """Reports `saved_until` to the supervisor: see Shutdown."""
 
-    def __init__(self, cluster: OwnCluster, channel: Channel) -> None:
+    def __init__(self, cluster: OwnCluster, channel: Channel,
+                 unused_after: float = UNUSED_AFTER) -> None:
         self._cluster = cluster
         self._channel = channel
+        self._unused_after = unused_after
+        # A message of the supervisor ends a pause, since a stop waits for the next look.  This
+        # reports each arrival once, and leaves the message to the job's main thread.
+        self._arrivals = select.epoll()
+        self._arrivals.register(channel.socket, select.EPOLLIN | select.EPOLLET)
         self._lock = threading.Lock()           # no report may follow that of the end
         self._has_ended: threading.Event | None = None
 
@@ -54,5 +61,5 @@ class Unsaved:
                 if has_ended.is_set() or last_tid > last_saved:
                     return
                 self._channel.send(saved_until=asked)
-            is_unused = not last_saved and asked - began > UNUSED_AFTER
-            time.sleep(UNUSED_POLL if is_unused else POLL)
+            is_unused = not last_saved and asked - began > self._unused_after
+            self._arrivals.poll(UNUSED_POLL if is_unused else POLL)

@@ -45,6 +45,7 @@ class Shutdown:
     def take_signal(self) -> None:
         if not self.is_requested:
             self._signalled = time.monotonic()
+            self._children.backup.send(is_stopping=True)        # it reports `saved_until` at once
         self.request(0)
 
     def awaits_first_file(self, is_writing: bool = False) -> bool:

@@ -1,14 +1,21 @@
 """How long a stopping neoserver waits for its backup.  The test gives the times."""
 import os
+import select
 import signal
+import socket
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 
 import pytest
 
 from ...local.forked import Channel
+from ...server.backups.unsaved import UNUSED_POLL, Unsaved
+from ...server.own_cluster import OwnCluster
 from ...server.supervision.children import Children, Mains
+from ...server.supervision.programs import Program
 from ...server.supervision.shutdown import LEAVING, NOT_SAVED, SAVING, Shutdown
+from ..daemons import DEADLINE
+from .servers import Server
 
 
 def hang(channel: Channel) -> int:
@@ -47,6 +54,41 @@ def test_it_waits_until_the_backup_has_the_commits_before_the_signal(children: C
     assert shutdown.awaits_first_file()
     shutdown.saved_until = time.monotonic()
     assert not shutdown.awaits_first_file()
+
+
+def next_look(backup: Program) -> float:
+    while not (saved_until := backup.received().get('saved_until')):
+        assert select.select(backup.sockets, [], [], DEADLINE)[0]
+    return float(saved_until)
+
+
+def test_an_unused_site_is_looked_at_as_soon_as_it_stops(
+        children: Children, new_server: Callable[[str], Server]) -> None:
+    site = new_server('volume').start()
+
+    def watch(channel: Channel) -> int:
+        Unsaved(OwnCluster(str(site.directory)), channel, unused_after=0).begin(0)
+        return hang(channel)
+
+    children.backup = Program('neobackup', watch)
+    children.all = *children.all, children.backup       # the fixture kills these
+    children.start_if_due(children.backup)
+    shutdown, _ = shutdown_of(children)
+    next_look(children.backup)
+    signalled = time.monotonic()
+    shutdown.take_signal()
+    shutdown.saved_until = next_look(children.backup)
+    assert shutdown.saved_until < signalled + UNUSED_POLL * 0.8
+    assert not shutdown.awaits_first_file()
+
+
+def test_an_unread_order_does_not_hide_the_last_report() -> None:
+    ours, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
+    with ours:
+        with theirs:
+            Channel(ours).send(is_stopping=True)
+            Channel(theirs).send(problem='the disk is full')
+        assert Channel(ours).received() == {'problem': 'the disk is full'}
 
 
 def test_of_several_members_only_the_writer_waits(children: Children) -> None:
