@@ -36,6 +36,7 @@ class BulkLoad:
         self._burst_at_tick = self._reads_at_tick = self._idle_ticks = 0
         self._rewrites = 0              # the engine's count after the last bulk write
         self._importer = ''             # the id of the last client that has imported
+        self._has_read_back = ''        # the id of the last importer that has listed records
 
     def imported(self, client: Client, tid: int) -> None:
         node = self._node
@@ -45,9 +46,13 @@ class BulkLoad:
             self.wrote()
 
     def listed(self, client: Client) -> None:
-        """Note that a client lists records.  An importer that reads them back has finished, and
-        leaves the storage enough time for the merge."""
-        if client.id == self._importer and not client.transactions:
+        """Note that a client lists records.  An importer that reads them back has usually
+        finished, and leaves the storage enough time for the merge."""
+        if client.id != self._importer or client.transactions:
+            return
+        # One that checks each portion must not cause a merge for each.
+        if client.id != self._has_read_back:
+            self._has_read_back = client.id
             self.finish()
 
     def wrote(self) -> None:

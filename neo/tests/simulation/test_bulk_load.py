@@ -138,13 +138,12 @@ def test_the_end_of_a_restore_starts_the_merge_at_once(sim: Any) -> None:
     ends_well(sim)
 
 
-@pytest.mark.parametrize('reader', ['C1', 'C2'])
-def test_only_the_importer_starts_the_merge_by_reading_back(sim: Any, reader: str) -> None:
+def stays_deferred_after_reading_back(sim: Any, reader: str) -> bool:
+    """C1 imports, and `reader` lists the records."""
     def read() -> Any:
         client = sim.work(reader).client
         for partition in range(6):
             yield client.list_records((partition,), 0, None, client.last_tid + 1)
-    sim.start().run_for(1)
     for _ in range(20):
         import_batch(sim)
         sim.run_for(.3)
@@ -152,7 +151,20 @@ def test_only_the_importer_starts_the_merge_by_reading_back(sim: Any, reader: st
     assert all(engine.index_deferred for engine in loading)
     sim.wait(sim.do(reader, read()))
     sim.run_for(1)
-    assert all(engine.index_deferred for engine in loading) == (reader == 'C2')
+    return all(engine.index_deferred for engine in loading)
+
+
+@pytest.mark.parametrize('reader', ['C1', 'C2'])
+def test_only_the_importer_starts_the_merge_by_reading_back(sim: Any, reader: str) -> None:
+    sim.start().run_for(1)
+    assert stays_deferred_after_reading_back(sim, reader) == (reader == 'C2')
+    ends_well(sim)
+
+
+def test_an_importer_that_checks_each_portion_starts_only_one_merge(sim: Any) -> None:
+    sim.start().run_for(1)
+    assert not stays_deferred_after_reading_back(sim, 'C1')
+    assert stays_deferred_after_reading_back(sim, 'C1')
     ends_well(sim)
 
 
