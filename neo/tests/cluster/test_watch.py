@@ -147,6 +147,25 @@ def test_nobody_is_blamed_for_what_was_not_heard_while_this_process_stood_still(
     assert closed(host.pass_time(limits.PEER_TIMEOUT)) == [1]
 
 
+def test_a_tick_that_comes_soon_after_a_late_one_adds_no_silence(identified):
+    host = identified
+    host.step(1.9 * limits.WATCH_INTERVAL, events.TimerFired('peers'))
+    host.receive(1, Ping(), 9)
+    heard = host.now
+    host.step(2 * limits.WATCH_INTERVAL, events.TimerFired('peers'))
+    assert host.peers[1].heard == heard
+
+
+@pytest.mark.parametrize('interval', [.1, 10 / 3])
+def test_the_next_tick_is_neither_repeated_nor_skipped(host, interval):
+    """The watchdog of systemd and the pings of readers rely on it."""
+    tick = 0.0
+    for number in range(1, 100):
+        assert host.next_tick(interval, tick + .9 * interval) == host.next_tick(interval, tick)
+        tick = host.next_tick(interval, tick)
+        assert tick == pytest.approx(number * interval)
+
+
 # -- who does not say who it is -----------------------------------------------------------------
 def test_who_does_not_identify(host):
     host.step(0, events.Accepted(1))

@@ -9,7 +9,7 @@ from neo.protocol.packets import (CannotReach, ClientIsSilent, ConfirmTerm, Erro
                                   Sync, TakeTtids)
 from neo.protocol.types import Ballot, ErrorCode, Unreached
 
-from .conversation import begin, finish, lock, never_voted, refusal, running
+from .conversation import begin, finish, lock, never_voted, refusal, running, write_all
 from .test_hand_over import primary, stop
 
 
@@ -102,6 +102,42 @@ def test_a_master_that_freezes_delays_no_sync() -> None:
 
     client.say(Sync())
     confirm(working, storage)
+    assert client.hears(Sync.Answer)
+
+
+def test_a_sync_is_confirmed_only_by_voters_that_were_asked_after_it() -> None:
+    """They may have elected another primary since their earlier answers."""
+    talk, (storage, _), *masters = primary(all_vote=True)
+    early, late = talk.client(), talk.client()
+    early.say(Sync())
+    late.say(Sync())
+    confirm(*masters, storage)
+    assert early.hears(Sync.Answer) and not late.hears(Sync.Answer)
+    confirm(*masters, storage)
+    assert late.hears(Sync.Answer)
+
+
+def test_an_error_confirms_no_sync() -> None:
+    talk, (storage, _), working, refusing = primary(all_vote=True)
+    client = talk.client()
+    client.say(Sync())
+    _, request_id = refusing.take(ConfirmTerm)
+    refusing.say(Error(ErrorCode.NOT_READY, 'it is starting'), request_id)
+    confirm(working)
+    assert not client.hears(Sync.Answer)
+    confirm(storage)
+    assert client.hears(Sync.Answer)
+
+
+def test_a_sync_outlasts_a_change_of_the_table() -> None:
+    talk, (leaving, staying), *masters = primary(all_vote=True)
+    client = talk.client()
+    client.say(Sync())
+    leaving.leave()
+    write_all(staying, *masters)
+    for voter in staying, *masters:
+        while voter.hears(ConfirmTerm):
+            confirm(voter)
     assert client.hears(Sync.Answer)
 
 

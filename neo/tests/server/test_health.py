@@ -29,9 +29,9 @@ def check(tmp_path):
     program.write_text('#!/bin/sh\necho the program got "$@"\n')
     program.chmod(0o755)
 
-    def run(server):
-        return subprocess.check_output([script, '--health'], env=server.environment, text=True,
-                                       stderr=subprocess.STDOUT)
+    def run(server, *options):
+        return subprocess.check_output([script, '--health', *options], env=server.environment,
+                                       text=True, stderr=subprocess.STDOUT, timeout=DEADLINE)
     return run
 
 
@@ -59,16 +59,56 @@ def test_only_a_doubt_starts_python(new_server, check):
     assert check(server) == FULL_CHECK
 
 
-def test_the_script_gets_no_pass_from_an_unhealthy_server(tmp_path, monkeypatch, check):
+@pytest.fixture
+def port(tmp_path, monkeypatch):
     monkeypatch.setenv('NEO_CONTAINER', 'yes')
     port = HealthPort(tmp_path)
     listener, = port.sockets
-    volume = SimpleNamespace(environment={**os.environ, 'NEO_DIR': str(tmp_path)})
-    with listener, ThreadPoolExecutor() as threads:
+    with listener:
+        yield port
+
+
+@pytest.fixture
+def volume(tmp_path):
+    return SimpleNamespace(environment={**os.environ, 'NEO_DIR': str(tmp_path)})
+
+
+def answered(check, volume, port, problem):
+    """Return the output of a check that the port answers."""
+    with ThreadPoolExecutor() as threads:
         output = threads.submit(check, volume)
-        assert select.select([listener], [], [], DEADLINE)[0]
-        port.answer(lambda: 'neostorage hangs')
-        assert output.result() == FULL_CHECK
+        assert select.select(port.sockets, [], [], DEADLINE)[0]
+        port.answer(lambda: problem)
+        return output.result()
+
+
+def test_the_script_gets_no_pass_from_an_unhealthy_server(check, volume, port):
+    assert answered(check, volume, port, 'neostorage hangs') == FULL_CHECK
+
+
+def test_the_script_gets_no_pass_from_a_silent_server(check, volume, port):
+    assert check(volume) == FULL_CHECK
+
+
+def test_the_script_gets_no_pass_from_another_server(tmp_path, check, volume, port):
+    file = tmp_path / 'health-port'
+    number, token = file.read_text().split()
+    file.write_text('%s %s\n' % (number, '0' * len(token)))
+    assert answered(check, volume, port, '') == FULL_CHECK
+
+
+def test_the_script_leaves_a_check_with_options_to_the_program(check, volume, port):
+    """They may name another volume than that of the environment."""
+    assert check(volume, '--dir', 'other') == 'the program got --health --dir other\n'
+    assert not select.select(port.sockets, [], [], 0)[0]
+
+
+def test_a_server_starts_although_it_cannot_write_the_file(tmp_path, monkeypatch):
+    """As on a full disk."""
+    monkeypatch.setenv('NEO_CONTAINER', 'yes')
+    (tmp_path / 'health-port').mkdir()
+    for listener in HealthPort(tmp_path).sockets:
+        listener.close()
 
 
 def test_the_script_finds_the_program_with_any_path(tmp_path, check):

@@ -3,14 +3,18 @@ import os
 import select
 import signal
 import socket
+import threading
 import time
 from collections.abc import Callable, Iterator
+from math import inf
+from typing import Any
 
 import pytest
 
+from ...local.control import receive
 from ...local.forked import Channel
 from ...server.backups.unsaved import UNUSED_POLL, Unsaved
-from ...server.own_cluster import OwnCluster
+from ...server.own_cluster import ELECTION, OwnCluster
 from ...server.supervision.children import Children, Mains
 from ...server.supervision.programs import Program
 from ...server.supervision.shutdown import LEAVING, NOT_SAVED, SAVING, Shutdown
@@ -80,6 +84,39 @@ def test_an_unused_site_is_looked_at_as_soon_as_it_stops(
     shutdown.saved_until = next_look(children.backup)
     assert shutdown.saved_until < signalled + UNUSED_POLL * 0.8
     assert not shutdown.awaits_first_file()
+
+
+class Observed(OwnCluster):
+    """Notes when each look began, and for how long it would have waited."""
+
+    def __init__(self, directory: str) -> None:
+        super().__init__(directory)
+        self.looks: list[tuple[float, float]] = []
+
+    def wait_running(self, seconds: float = inf, *args: Any, **options: Any) -> Any:
+        self.thread = threading.current_thread()
+        self.looks.append((time.monotonic(), seconds))
+        return super().wait_running(seconds, *args, **options)
+
+
+def test_a_look_vouches_only_for_the_time_before_it_and_would_outlast_an_election(
+        new_server: Callable[[str], Server]) -> None:
+    """Otherwise a stop would miss a commit during the look, or one before a short outage."""
+    site = new_server('volume').start()
+    cluster = Observed(str(site.directory))
+    ours, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
+    with ours, theirs:
+        ours.settimeout(DEADLINE)
+        unsaved = Unsaved(cluster, Channel(theirs))
+        unsaved.begin(0)
+        try:
+            _, *reports = [receive(ours) for _ in range(3)]
+        finally:
+            unsaved.end()
+        cluster.thread.join(DEADLINE)   # other tests fork
+    for report, (began, patience) in zip(reports, cluster.looks):
+        assert report is not None and report['saved_until'] <= began
+        assert patience == ELECTION
 
 
 def test_an_unread_order_does_not_hide_the_last_report() -> None:
