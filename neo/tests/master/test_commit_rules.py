@@ -4,12 +4,13 @@ from typing import Any
 import pytest
 
 from neo.cluster.ids import tid_at
+from neo.cluster.nodes import events
 from neo.protocol.limits import CLOCK_TOLERANCE, TTID_BITS
-from neo.protocol.packets import (CannotReach, ClientIsSilent, ConfirmTerm, Error, Finish, Lock,
-                                  Sync, TakeTtids)
-from neo.protocol.types import Ballot, ErrorCode, Unreached
+from neo.protocol.packets import (CannotReach, ChangeMasters, ClientIsSilent, ConfirmTerm,
+                                  DescribeMaster, Error, Finish, Identify, Lock, Sync, TakeTtids)
+from neo.protocol.types import Address, Ballot, ErrorCode, MasterList, NodeKind, TableKey, Unreached
 
-from .conversation import begin, finish, lock, never_voted, refusal, running, write_all
+from .conversation import Party, begin, finish, lock, never_voted, refusal, running, write_all
 from .test_hand_over import primary, stop
 
 
@@ -115,6 +116,25 @@ def test_a_sync_is_confirmed_only_by_voters_that_were_asked_after_it() -> None:
     assert early.hears(Sync.Answer) and not late.hears(Sync.Answer)
     confirm(*masters, storage)
     assert late.hears(Sync.Answer)
+
+
+def test_the_only_master_asks_the_voters_as_soon_as_it_adds_another() -> None:
+    """The new one may be elected before this one learns that the table is written."""
+    talk, storages = running(3)
+    client, new = talk.client(), Address('127.0.0.1', 10001)
+    talk.admin().say(ChangeMasters(new, None, False))
+    probed = Party(talk, 100, NodeKind.MASTER, b'2' * 16)
+    talk.parties[probed.connection] = probed
+    talk.step(events.Connected(probed.connection, new))
+    probed.say(Error(ErrorCode.REFUSED, 'it is not listed'), probed.take(Identify)[1])
+    probed.reply(DescribeMaster, probed.identity, True, new, None, MasterList(TableKey(0, 0), ()),
+                 (), True, ())
+    assert len(talk.node.tables.newest.listed) == 2
+
+    client.say(Sync())
+    assert not client.hears(Sync.Answer)
+    confirm(*storages)
+    assert client.hears(Sync.Answer)
 
 
 def test_an_error_confirms_no_sync() -> None:
