@@ -30,6 +30,7 @@ class Site(Inventory):
         self.hosts: list[SimulatedHost] = []
         self.writes = False             # whether its application commits continuously
         self.reserves = False           # whether those commits are retries
+        self.tries_standby = True       # whether it tries to while the site is a standby
         self.tids: list[int] = []       # of what it has committed
         self.collections = set()
         self.collected = 0              # below that, its packs may have removed chunks
@@ -90,7 +91,7 @@ class Site(Inventory):
                 yield from self.verify()
                 if self.writes and self.reserves:
                     yield from self.retry()
-                elif self.writes or self.client.table.follows:
+                elif self.writes or self.tries_standby and self.client.table.follows:
                     yield from self.commit()
             except (NEOStorageError, ReadOnlyError):
                 pass

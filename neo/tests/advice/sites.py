@@ -17,6 +17,8 @@ class Pair(TwoSites):
 
     def __init__(self) -> None:
         super().__init__(1, batch=1, storages=1, replicas=0, masters=1, stateful=())
+        # An attempt that waits through a takeover would give that site a commit of its own.
+        self.a.tries_standby = self.b.tries_standby = False
         self.paris, self.lyon = Simulated(self.a.sim), Simulated(self.b.sim)
 
     def lose(self, site: Site) -> None:

@@ -63,6 +63,9 @@ def site(request: pytest.FixtureRequest) -> Iterator[Site]:
 @pytest.mark.parametrize('site', [(RUN, 3)], indirect=True)
 def test_four_of_twelve_storages_fsync_for_ten_new_objects(site: Site) -> None:
     commits = [site.fsyncing('C%d' % (number % 3 + 1), 10) for number in range(90)]
+    # All storages also fsync on a timer, which may fall into a commit.
+    commits = [commit for commit in commits if len(commit) < 12]
+    assert len(commits) >= 88
     assert set(map(len, commits)) <= {2, 3, 4}
     shares = Counter(name for commit in commits for name in commit)
     assert len(shares) == 12 and max(shares.values()) <= len(commits) / 2
