@@ -214,9 +214,7 @@ def test_an_interrupted_run_continues_with_a_whole_round(tmp_path):
 
 
 def test_the_page_has_exactly_the_rows_that_are_measured():
-    # The text for new tables waits there until a run has figures for them.
-    draft = BENCH.parent / 'benchmarks' / 'release' / 'speed.md'
-    text = (draft if draft.exists() else ROOT / 'docs' / 'speed.md').read_text()
+    text = (ROOT / 'docs' / 'speed.md').read_text()
     page.check(text)
     tables = ''.join(page.MEASURED_TABLE.findall(text))
     assert re.findall(r'^\| ([^|]+) \|', tables, re.M) == [row.title for row in ROWS]
