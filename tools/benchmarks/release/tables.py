@@ -78,8 +78,8 @@ SERVERS = Column('NEO, three servers', 'servers')
 STORAGES = [SERVER, SERVERS, Column('ZEO', 'zeo'), Column('RelStorage', 'postgresql')]
 
 PLONE = Table(STORAGES, [
-    Row('A page with empty caches, ms', 'plone-pages', 'cold, ms'),
-    Row('The same page again, ms', 'plone-pages', 'warm, ms'),
+    Row('A page with empty caches, ms', 'plone-pages', 'cold, ms', FEW_SAMPLES),
+    Row('The same page again, ms', 'plone-pages', 'warm, ms', FEW_SAMPLES),
     Row('An edit, ms', 'plone-edits', 'edit, ms')])
 
 FAILED_EDITS = Row('Failed requests, of 100', 'editors', 'editors: failed', FAILURES)
