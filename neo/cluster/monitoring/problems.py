@@ -94,7 +94,7 @@ OLD_DATABASE = _declare(Kind(
     'old database',
     "ZEO's old file has new commits: %(path)s has changed since the move, and the cluster and its"
     ' backups lack those edits. Stop Zope and ZEO, and follow "Zope is back on ZEO" in'
-    ' docs/way-back.md. To end this warning afterwards, rename the file'))
+    ' docs/emergencies.md. To end this warning afterwards, rename the file'))
 # Alerts are recorded by the words before the separator, so a cause that changes is one problem.
 UNDELIVERED = _declare(Kind(
     'undelivered alerts',
