@@ -34,6 +34,7 @@ class Leaving:
         self._is_saved = False
         self._running_at = 0.0                  # when the cluster was last seen running
         self._ordered: set[Address] = set()
+        self._heard: dict[Address, tuple[float, ServerState]] = {}      # each one's last answer
 
     def run(self) -> None:
         while not self._channel.received().get('is_stopping'):
@@ -48,14 +49,14 @@ class Leaving:
         together, at least one sees the other, and stays."""
         members = self._members
         with suppress(NoAnswer):        # the others then take this member for down, and stay too
-            while not members.describe(members.own).state.is_stopping:
+            while not self._ask(members.own).is_stopping:
                 time.sleep(FIRST_POLL)
         peers = self._states(members.peers)
         staying = [state for state in peers.values() if not state.is_stopping]
         if len(staying) == len(members.peers):
             return
         states = peers | self._states([members.own])
-        if all(state.place == PlaceState.NONE for state in states.values()):
+        if states and all(state.place == PlaceState.NONE for state in states.values()):
             return
         if _writers(states):
             self._log(INFO, WAITING)
@@ -63,11 +64,22 @@ class Leaving:
         if not self._is_saved:
             self._log(WARNING, UNSAVED)
 
+    def _ask(self, master: Address) -> ServerState:
+        state = self._members.describe(master).state
+        self._heard[master] = time.monotonic(), state
+        return state
+
     def _states(self, masters: list[Address]) -> States:
+        """A writer that misses an answer may still be saving, so its last one holds for a while."""
         states = {}
         for master in masters:
-            with suppress(NoAnswer):
-                states[master] = self._members.describe(master).state
+            try:
+                states[master] = self._ask(master)
+            except NoAnswer:
+                if master in self._heard and not self._is_saved:
+                    answered, state = self._heard[master]
+                    if time.monotonic() < answered + ELECTION:
+                        states[master] = state
         return states
 
     def _wait_for_writers(self, states: States) -> None:

@@ -102,3 +102,35 @@ def test_one_missing_answer_does_not_end_the_wait(late: int) -> None:
 @pytest.mark.parametrize('late', [1, 2, 3])
 def test_one_missing_answer_does_not_hide_the_warning(late: int) -> None:
     assert leave(LateAnswers(late, b=STOPPING, c=STAYING)) == [UNSAVED]
+
+
+class LateWriter(LateAnswers):
+    """The member is the writer itself, and its job saves the rest after two comparisons."""
+
+    def __init__(self, late: int) -> None:
+        super().__init__(late, b=STOPPING, c=STOPPING)
+        self._states['a'] = survivor(is_stopping=True, is_writing=True)
+
+    def describe_cluster(self) -> Any:
+        if self._last == 52:
+            self._saved = self._last
+            self._states['a'] = STOPPING
+        return super().describe_cluster()
+
+
+@pytest.mark.parametrize('late', range(1, 7))
+def test_a_writer_that_misses_one_answer_is_still_awaited(late: int) -> None:
+    assert leave(LateWriter(late)) == [WAITING]
+
+
+@pytest.mark.parametrize('late', [1, 2])
+def test_it_warns_if_both_peers_are_down_and_an_answer_is_missing(late: int) -> None:
+    assert leave(LateAnswers(late, b=None, c=None)) == [UNSAVED]
+
+
+def test_it_warns_if_nobody_answers() -> None:
+    class Silence(Answers):
+        def describe(self, master: str) -> Member:
+            raise NoAnswer('it is down')
+
+    assert leave(Silence(b=None, c=None)) == [UNSAVED]
