@@ -34,7 +34,8 @@ class Leaving:
         self._is_saved = False
         self._running_at = 0.0                  # when the cluster was last seen running
         self._ordered: set[Address] = set()
-        self._heard: dict[Address, tuple[float, ServerState]] = {}      # each one's last answer
+        self._heard: States = {}                # each member's last answer
+        self._silent_since: dict[Address, float] = {}
 
     def run(self) -> None:
         while not self._channel.received().get('is_stopping'):
@@ -66,7 +67,8 @@ class Leaving:
 
     def _ask(self, master: Address) -> ServerState:
         state = self._members.describe(master).state
-        self._heard[master] = time.monotonic(), state
+        self._heard[master] = state
+        self._silent_since.pop(master, None)
         return state
 
     def _states(self, masters: list[Address]) -> States:
@@ -76,10 +78,10 @@ class Leaving:
             try:
                 states[master] = self._ask(master)
             except NoAnswer:
-                if master in self._heard and not self._is_saved:
-                    answered, state = self._heard[master]
-                    if time.monotonic() < answered + ELECTION:
-                        states[master] = state
+                now = time.monotonic()
+                is_recent = now < self._silent_since.setdefault(master, now) + ELECTION
+                if is_recent and master in self._heard and not self._is_saved:
+                    states[master] = self._heard[master]
         return states
 
     def _wait_for_writers(self, states: States) -> None:
