@@ -142,7 +142,7 @@ def test_growth():
     steps = re.findall(r'^\| (\w+) \| Time \(s\) \| [\d.]+ \| [\d.]+ \| [\d.]+ × \|$',
                        bench('--growth', '0.002', '0.004'), re.M)
     assert steps == ['import', 'log', 'top', 'inspect', 'path', 'dangling', 'backup', 'restore',
-                     'rebuild', 'check', 'pack']
+                     'rebuild', 'check', 'pack', 'shrink', 'truncate', 'drain']
 
 
 @only_in_test_long

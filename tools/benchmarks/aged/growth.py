@@ -1,8 +1,8 @@
 """An operator's jobs on an aged database, and how their time and memory grow with it.
 
-The disk holds at most two copies of the data at a time.  The pack is last, so that every job sees
-all records.  A run takes long, so it continues after a failure with the steps that are still
-possible.
+The disk holds at most two copies of the data at a time.  The jobs that copy or read all records
+come before the pack.  A run takes long, so it continues after a failure with the steps that are
+still possible.
 """
 import shutil
 import sys
@@ -23,7 +23,7 @@ from .meter import Meter
 from .steps import Site, new_site
 
 JOBS = ('import', 'print', 'log', 'top', 'inspect', 'path', 'dangling',
-        'backup', 'restore', 'rebuild', 'check', 'pack')
+        'backup', 'restore', 'rebuild', 'check', 'pack', 'shrink', 'truncate', 'drain')
 PRINTED = 'summary', 'node', 'pt', 'ids', 'pack', 'holds', 'blobs'
 SIZES = [3.0, 30.0]                 # GB
 SPACE = 2.4                         # bytes of disk per byte of data
@@ -81,6 +81,9 @@ class Run:
             site.drop_second_storage()
         if self._step(site, 'pack', site.pack, partial(site.verify_pack, contents)):
             self._scan(site, contents, PACKED)      # with the index that a pack leaves
+            self._step(site, 'shrink', site.shrink)
+            self._step(site, 'truncate', site.truncate)
+            self._step(site, 'drain', site.drain)
 
     def _look(self, site: Site, contents: Contents) -> None:
         oid = _deep_oid(contents)

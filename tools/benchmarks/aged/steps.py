@@ -11,8 +11,9 @@ from pathlib import Path
 from typing import Any
 from zlib import crc32
 
+from ZODB import DB
 from ZODB.POSException import POSKeyError
-from ZODB.utils import p64, u64
+from ZODB.utils import p64, u64, z64
 
 from .. import launch
 from ..content.backups import size_of
@@ -39,6 +40,7 @@ from neo.protocol.types import NodeState
 NAME = 'bench'
 PATIENCE = 3600                         # seconds for a single response
 SHORTEST_POLL, LONGEST_POLL = 0.05, 1.0
+COMMITS_OF_A_DAY = 500
 PRECISION = 0.01                        # of elapsed times
 
 
@@ -127,10 +129,34 @@ class Site:
                          '-c', NAME)
 
     def pack(self) -> Meter:
-        return self._run('neoctl', '-a', self._cluster.admin_port, '-t', PATIENCE, 'pack')
+        return self.ask('-t', PATIENCE, 'pack')
+
+    def shrink(self) -> Meter:
+        storage, = self._cluster.storages
+        meter = self.ask('shrink')
+        self._wait(meter, lambda: re.search('has shrunk|no space to release', storage.log()))
+        return meter
+
+    def truncate(self) -> Meter:
+        """Commit a day's changes, and measure how long it takes to remove them again."""
+        with self._client(read_only=False) as storage:
+            kept = storage.lastTransaction()
+            with DB(storage).transaction() as connection:
+                for number in range(COMMITS_OF_A_DAY):
+                    connection.root.number = number
+                    connection.transaction_manager.commit()
+        meter = self.ask('-t', PATIENCE, 'truncate', '-y', hex(u64(kept)))
+        with self._client() as storage:
+            expect('the root\'s last revision is kept', storage.load(z64)[1] <= kept, True)
+        return meter
+
+    def drain(self) -> Meter:
+        """Move everything to a new storage."""
+        self._add_storage('storage3')
+        return self.ask('drain', 'storage1')
 
     def ask(self, *arguments: object) -> Meter:
-        """Run a command of neoctl that only reads."""
+        """Run a command of neoctl."""
         return self._run('neoctl', '-a', self._cluster.admin_port, *arguments)
 
     def expect_output(self, text: str) -> None:
@@ -140,13 +166,7 @@ class Site:
 
     def rebuild(self) -> Meter:
         """Add a second storage, and replicate everything to it."""
-        cluster = self._cluster
-        name = 'storage2'
-        new = cluster.daemon('neostorage', name, '--bind', LOOPBACK,
-                             '--database', self._databases.add())
-        cluster.storages.append(new.start())
-        self._profile(name, new)
-        self._neoctl('add', self._node(name, NodeState.PENDING))
+        self._add_storage('storage2')
         self._neoctl('set', 'replicas', '1')
         meter = self._begin()
         self._neoctl('tweak')
@@ -211,11 +231,18 @@ class Site:
         return new
 
     @contextmanager
-    def _client(self) -> Iterator[Any]:
+    def _client(self, read_only: bool = True) -> Iterator[Any]:
         with tempfile.TemporaryDirectory(prefix='bench-') as blobs, closing(Storage(
-                self._cluster.masters, NAME, read_only=True, wait_timeout=PATIENCE, blob_dir=blobs,
-                **self._cluster.tls)) as storage:
+                self._cluster.masters, NAME, read_only=read_only, wait_timeout=PATIENCE,
+                blob_dir=blobs, **self._cluster.tls)) as storage:
             yield storage
+
+    def _add_storage(self, name: str) -> None:
+        new = self._cluster.daemon('neostorage', name, '--bind', LOOPBACK,
+                                   '--database', self._databases.add())
+        self._cluster.storages.append(new.start())
+        self._profile(name, new)
+        self._neoctl('add', self._node(name, NodeState.PENDING))
 
     def _node(self, name: str, state: int) -> str:
         """Wait until a storage is in this state, and return its id."""
