@@ -21,7 +21,7 @@ def is_server_container() -> bool:
 def check_health(directory: str | None) -> int:
     try:
         if directory is None:
-            raise control.ControlError('the data directory is missing: give it with --dir')
+            raise control.ControlError('no data directory is given: name it with --dir')
         problem = control.ask(directory, control.HEALTH, HEALTH_TIMEOUT)['problem']
     except control.ControlError as error:
         is_absent = isinstance(error, control.NotRunning)

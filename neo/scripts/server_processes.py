@@ -49,7 +49,7 @@ def parser() -> Parser:
     for option in settings.OPTIONS:
         option.add_to(result, None)
     result.add_argument('--health', action='store_true', help='check the running server instead:'
-                        ' exit with 1 if a node hangs. This is no monitoring')
+                        ' exit with 1 if it is down, or if a node has hung for 45 s')
     result.add_argument('--version', action='version', version='%(prog)s ' + __version__)
     declare(result, HARMLESS)
     return result

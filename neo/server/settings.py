@@ -260,7 +260,7 @@ def _is_surely_new(settings: Settings) -> bool:
 def _complete(values: dict[str, Any]) -> Settings:
     directory = values['dir'] or control.default_directory()
     if directory is None:
-        raise UsageError('the data directory is missing: give it with --dir')
+        raise UsageError('no data directory is given: name it with --dir')
     directory = os.path.abspath(directory)
     if not (values['cluster'] or control.is_container()):
         raise UsageError('outside a container, each site needs a name of its own: give it with -c')
