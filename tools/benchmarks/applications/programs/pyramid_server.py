@@ -22,7 +22,7 @@ class PyramidServer:
 
     def __init__(self, settings: Settings, view: Callable[[Any], object], threads: int) -> None:
         config = Configurator(settings={
-            'zodbconn.uri': '%s?connection_pool_size=%d' % (storage_uri(settings), threads),
+            'zodbconn.uri': storage_uri(settings, threads),
             'tm.manager_hook': 'pyramid_tm.explicit_manager',
             'tm.annotate_user': 'false',
         })

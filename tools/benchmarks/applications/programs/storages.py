@@ -22,13 +22,13 @@ def open_storage(settings: Settings, address: str) -> Any:
     return Storage(address, CLUSTER, server_sync=True)
 
 
-def storage_uri(settings: Settings) -> str:
+def storage_uri(settings: Settings, pool_size: int) -> str:
     """Return the first storage's URI.  It has no `server_sync`, which zodburi refuses for ZEO."""
     address = settings.addresses[0]
     if settings.uses_zeo:
-        return 'zeo://%s' % address
+        return 'zeo://%s?connection_pool_size=%d' % (address, pool_size)
     _verify_tree(settings)
-    return 'neo://%s@%s?server_sync=false' % (CLUSTER, address)
+    return 'neo://%s@%s?connection_pool_size=%d&server_sync=false' % (CLUSTER, address, pool_size)
 
 
 def mount_sessions(db: ZODB.DB) -> None:
