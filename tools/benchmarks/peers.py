@@ -375,6 +375,13 @@ class NEO(Peer):
             for daemon in cluster.daemons:
                 self.profiler.watch('%s-%s' % (self.name, daemon.name), daemon.pid)
 
+    def upgrade(self, root):
+        """Restart the daemons from another checkout, and do not finalize."""
+        self.cluster.terminate()
+        self.cluster.here.spawn.root = root
+        self.cluster.start()
+        self.cluster.wait_running()
+
     def processes(self):
         return self.cluster.daemons
 

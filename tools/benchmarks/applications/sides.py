@@ -1,10 +1,11 @@
 """What the applications run on: the measured tree, the earlier commit, and ZEO."""
 from collections.abc import Iterator
 from contextlib import ExitStack
+from functools import cached_property
 from itertools import count
 from pathlib import Path
 
-from ..peers import Peer, Server
+from ..peers import NEO, ZEO, Peer, Server, of_checkout
 
 
 class Side:
@@ -25,6 +26,15 @@ class Side:
             if index == len(self._servers):
                 self._servers.append(self._stack.enter_context(self.kind()))
             yield self._servers[index]
+
+    @cached_property
+    def server_for_old_clients(self) -> Peer:
+        """A new cluster refuses the previous release, so this one is made by it and upgraded."""
+        if self.kind is ZEO:
+            return self._stack.enter_context(ZEO())
+        server: NEO = self._stack.enter_context(of_checkout(self.old_tree, NEO)())
+        server.upgrade(self.tree)
+        return server
 
 
 class SqlDatabases:

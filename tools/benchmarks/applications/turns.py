@@ -96,7 +96,10 @@ def _settings(names: list[str], side: Side, sql: SqlDatabases, seed: int,
     found = []
     for name in names:
         shape = SHAPES[name]
-        addresses = [next(servers).address for _ in range(shape.clusters)]
+        if any(program.is_old_client for program in shape.programs):
+            addresses = [side.server_for_old_clients.address]
+        else:
+            addresses = [next(servers).address for _ in range(shape.clusters)]
         sql_url = sql.create() if shape.needs_sql else ''
         seconds = QUICK_SECONDS if quick else shape.seconds
         for program in shape.programs:
