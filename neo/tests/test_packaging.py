@@ -113,7 +113,7 @@ def test_description_has_only_absolute_links(tmp_path: Path) -> None:
     assert urls == []
 
 
-@pytest.mark.long
+@pytest.mark.release
 @pytest.mark.parametrize('version, revision', [('2.8', 'v2.8'), ('2.9.dev0', 'HEAD')])
 def test_description_is_the_readme_with_links_to_the_repository(tmp_path: Path, version: str,
                                                                 revision: str) -> None:

@@ -53,6 +53,7 @@ def named(outcome, output):
             if line.startswith(outcome + ' ')}
 
 
+@pytest.mark.release
 def test_the_second_run_has_the_rest(run):
     status, output = run('--quick', '-n1')
     assert (status, named('PASSED', output)) == (0, {'plain', 'essential'})
@@ -66,6 +67,7 @@ def test_the_second_run_has_the_rest(run):
     assert (status, named('FAILED', output)) == (1, {'missing'})
 
 
+@pytest.mark.release
 def test_the_gate_leaves_out_only_what_belongs_to_the_release_check(run, tmp_path):
     (tmp_path / 'test_slow.py').write_text(SLOW_TESTS)
     _, output = run('--gate', ci='true')
@@ -76,6 +78,7 @@ def test_the_gate_leaves_out_only_what_belongs_to_the_release_check(run, tmp_pat
     assert (status, named('PASSED', output)) == (0, {'release', 'store'})
 
 
+@pytest.mark.release
 def test_the_release_check_repeats_only_the_sampled_tests_of_the_gate(run, tmp_path):
     (tmp_path / 'test_slow.py').write_text(SLOW_TESTS)
     sampled = 'import pytest\n@pytest.mark.sampled\ndef test_few(): pass'
@@ -86,6 +89,7 @@ def test_the_release_check_repeats_only_the_sampled_tests_of_the_gate(run, tmp_p
         assert named('PASSED', run('--after-gate')[1]) == {'few', 'release', 'store'}
 
 
+@pytest.mark.release
 def test_a_layer_of_clusters_has_only_its_essential_tests_in_a_quick_run(run, tmp_path):
     layer = tmp_path / 'process'
     layer.mkdir()
@@ -95,6 +99,7 @@ def test_a_layer_of_clusters_has_only_its_essential_tests_in_a_quick_run(run, tm
     assert {'plain', 'other'} <= named('PASSED', run('--after-quick')[1])
 
 
+@pytest.mark.release
 def test_a_quick_run_refuses_to_lose_tests(run, tmp_path):
     essential = 'import pytest\n@pytest.mark.essential\ndef test_it():\n    import boto3\n'
     (tmp_path / 'test_late.py').write_text(essential + 'def test_skip(): pytest.skip("no")')

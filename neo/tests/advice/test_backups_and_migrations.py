@@ -183,6 +183,7 @@ def test_accepting_a_loss_keeps_the_later_history(tmp_path: Path) -> None:
         assert site.restored() == site.contents()
 
 
+@pytest.mark.release
 @pytest.mark.parametrize('damage', ['DELETE FROM obj', pytest.param(
     "UPDATE obj SET data = x'00'", marks=pytest.mark.release)], ids=['lost', 'corrupt'])
 def test_an_undo_whose_target_no_copy_has(site: Site, damage: str) -> None:
@@ -217,6 +218,7 @@ def into(cluster: Cluster, source: Path) -> tuple[Any, ...]:
     return cluster, '-s', source, '-d', cluster.masters, '-c', cluster.name
 
 
+@pytest.mark.release
 def test_a_copy_that_cannot_be_continued(site: Site, other: Cluster, source: Path) -> None:
     migrate(*into(other, source), '--no-history')
     said = migrate(*into(other, source), status=1)

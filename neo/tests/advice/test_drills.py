@@ -84,6 +84,7 @@ def test_the_upstream_is_lost_while_the_commits_are_saved(drill: Pair) -> None:
     assert drill.rescued(drill.b) and described(drill.b).last_tid == drill.b.tids[-1]
 
 
+@pytest.mark.release
 def test_a_takeover_cancels_the_end_of_a_drill(drill: Pair) -> None:
     for host in drill.b.hosts:
         host.keeping = 20.0
@@ -156,6 +157,7 @@ def test_a_standby_of_nothing(apart: Pair) -> None:
     apart.check(apart.a, 0)
 
 
+@pytest.mark.release
 @pytest.mark.parametrize('drills', [False, True])
 def test_the_first_copy_takes_over_only_by_force(apart: Pair, drills: bool) -> None:
     a, b, lyon = apart.a, apart.b, apart.lyon

@@ -128,6 +128,7 @@ def chained(pair: Pair) -> Iterator[Site]:
     host.kill()
 
 
+@pytest.mark.release
 def test_a_chained_standby_learns_of_a_restore_first_too(pair: Pair, chained: Site) -> None:
     kept = described(chained).last_tid
     pair.cut_line()

@@ -60,6 +60,7 @@ def problems(package: Path, exceptions: dict[str, dict[str, str]]) -> Iterator[s
         yield 'the exception %r of %s is no longer needed' % (quote, start)
 
 
+@pytest.mark.release
 def test_no_message_advises_what_only_a_daemon_takes() -> None:
     assert list(problems(PACKAGE, tomllib.loads(EXCEPTIONS.read_text()))) == []
 

@@ -117,6 +117,7 @@ def open_database(directory: Path, part: str) -> ZODB.DB:
     return ZODB.config.databaseFromString('<zodb>%s</zodb>' % section)
 
 
+@pytest.mark.release
 @pytest.mark.parametrize('method', ['recipe', pytest.param('switch', marks=pytest.mark.release)])
 def test_the_options_keep_their_meaning(cluster: Cluster, tmp_path: Path, method: str) -> None:
     included = tmp_path / 'storage.conf'

@@ -83,6 +83,7 @@ def test_the_undo_tab(zopes):
     assert one.get('undone/text') == other.get('undone/text') == 'before'
 
 
+@pytest.mark.release
 def test_everything_is_restarted(cluster, zopes):
     large = 'all work and no play\n' * 40000
     add_folder(zopes[0], 'kept')
@@ -97,6 +98,7 @@ def test_everything_is_restarted(cluster, zopes):
         assert zope.wait().get('kept/large') == large
 
 
+@pytest.mark.release
 def test_the_cluster_is_restarted_beneath(cluster, zopes):
     add_folder(zopes[0], 'beneath')
     cluster.restart()

@@ -116,6 +116,7 @@ def test_consent_does_not_replace_a_backup_that_has_the_record(single: Site) -> 
     assert site.restored()[1][1] == PICKLE
 
 
+@pytest.mark.release
 def test_an_undo_may_point_to_a_record_that_was_repaired_too_late(single: Site) -> None:
     site = single
     tid = site.commit({0: b'root 1', 1: b'one'})
@@ -158,6 +159,7 @@ def test_consent_does_not_replace_a_backup_that_has_the_previous_revision(single
     assert site.restored('--lost-blobs')[1][1] == PICKLE
 
 
+@pytest.mark.release
 def test_a_storage_that_is_down_may_have_the_lost_record(tmp_path: Path) -> None:
     with Cluster(storages=2, replicas=1, admin=True, mysql=()) as cluster:
         site = Site(cluster, tmp_path)

@@ -83,6 +83,7 @@ def test_each_content_is_downloaded_once_and_in_parallel(single: Site, store: St
     assert site.restored(*key) == then
 
 
+@pytest.mark.release
 def test_a_missing_object_is_a_hole_only_if_a_pack_explains_it(single: Site, store: Store) -> None:
     site = single
     site.commit({0: b'root 1 2'})
@@ -108,6 +109,7 @@ def test_a_missing_object_is_a_hole_only_if_a_pack_explains_it(single: Site, sto
     assert current(site).last == site.cluster.describe().backup.last.tid == last
 
 
+@pytest.mark.release
 def test_refused_credentials_do_not_make_a_blob_irreplaceable(single: Site, store: Store) -> None:
     site = single
     site.commit({0: b'root 1'}, {1: b'blob'})
@@ -186,6 +188,7 @@ def test_lost_blobs_are_backed_up_and_restored_on_request(single: Site, store: S
     assert site.restored('--branch', 1) == then         # with the contents of the new backup
 
 
+@pytest.mark.release
 def test_follow_outlasts_an_outage_and_a_slow_blob_of_a_full_backup(
         single: Site, store: Store) -> None:
     site = single
@@ -267,6 +270,7 @@ def test_referenced_blobs_are_pinned_found_and_verified(single: Site, store: Sto
     assert not site.cluster.ctl(*retire)[1] and name not in pins.names(client)
 
 
+@pytest.mark.release
 def test_referenced_blobs_are_restored_into_a_cluster(single: Site, store: Store) -> None:
     site = single
     site.commit({0: b'root 1 2'}, {1: b'referenced', 2: b'also'})

@@ -254,6 +254,7 @@ def test_damage_does_not_move_production_to_an_idle_clone(single: Site, clone: S
     assert not has_alert(single) and single.restored() == single.contents()
 
 
+@pytest.mark.release
 @on_both_media
 def test_both_are_saved_night_after_night(single: Site, clone: Site) -> None:
     for _ in range(3):
@@ -360,6 +361,7 @@ def prune_past_the_backup(site: Site) -> None:
     site.pack()
 
 
+@pytest.mark.release
 def test_a_pruned_clone_or_moved_site_expires_nothing(single: Site, clone: Site) -> None:
     last = single.commit({0: b'production'})
     single.back_up()

@@ -106,6 +106,7 @@ def test_expired_files_become_the_full_backup_of_that_time(site: Site,
         site.commit({}, undo=first)
 
 
+@pytest.mark.release
 @on_both_media
 def test_the_command_consolidates_and_an_object_that_the_cluster_has_lost_stays(
         single: Site, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -146,6 +147,7 @@ def test_a_rewrite_does_not_take_the_room_of_increments(site: Site) -> None:
         disk.close()
 
 
+@pytest.mark.release
 def test_the_end_of_a_truncated_branch_expires(site: Site) -> None:
     site.commit({0: b'root'})
     site.back_up()

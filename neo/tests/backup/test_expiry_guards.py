@@ -295,6 +295,7 @@ def test_a_postponed_expiry_is_not_tried(site: Site) -> None:
     assert has_first_backup(site)
 
 
+@pytest.mark.release
 def test_no_expiry_is_tried_if_the_chores_cannot_delete(site: Site, proxy: FaultyStore) -> None:
     add_expired(site, time=time.time() - KEEP)
     proxy.inject(denied, 'DELETE', UNFINISHED)
@@ -303,6 +304,7 @@ def test_no_expiry_is_tried_if_the_chores_cannot_delete(site: Site, proxy: Fault
     assert 'the clock may be wrong' not in said
 
 
+@pytest.mark.release
 def test_the_chores_leave_the_expiry_to_a_process_that_waits_for_its_turn(
         site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
     def take_a_turn() -> None:
@@ -510,6 +512,7 @@ def test_the_blobs_of_an_unfinished_file_are_removed_to_make_room(site: Site) ->
     assert not (site.folder / leftover).exists()
 
 
+@pytest.mark.release
 def test_making_room_does_not_fail_if_it_cannot_delete(site: Site, proxy: FaultyStore) -> None:
     add_full_backups(site, OBJECT)
     proxy.inject(denied, 'DELETE', UNFINISHED)

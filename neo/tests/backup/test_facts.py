@@ -208,6 +208,7 @@ def interrupt_restore(site: Site, cluster: Cluster, after: int) -> None:
                               on_copy=lambda: destination.mark(Incomplete.RESTORE)))
 
 
+@pytest.mark.release
 @pytest.mark.parametrize('copied, finishes', [(0, False), (1, False), (1, True)])
 def test_monitoring_warns_until_a_restore_is_finished_or_abandoned(site: Site, copied: int,
                                                                    finishes: bool) -> None:

@@ -207,6 +207,7 @@ def test_what_counts_as_gone(site: Operator, store: Store) -> None:
     assert {method for method, _ in store.requests} == {'GET'}
 
 
+@pytest.mark.release
 @pytest.mark.parametrize('status, code, path', [
     (400, 'ExpiredToken', ''), pytest.param(500, 'InternalError', '', marks=pytest.mark.release),
     (400, 'KMS.NotFoundException', '/blobs/')])
@@ -220,6 +221,7 @@ def test_a_store_that_answers_is_gone_only_by_force(site: Operator, store: Store
     assert 'is forgotten' in site.ctl(*forget, '--force')
 
 
+@pytest.mark.release
 @pytest.mark.parametrize('mode', ['--include-blobs', '--reference-blobs'])
 def test_backups_keep_what_they_have_and_complete_themselves(site: Operator, store: Store,
                                                              mode: str) -> None:
@@ -269,6 +271,7 @@ def test_follow_continues_once_it_is_forgotten(site: Operator, store: Store, mod
     assert follower.wait() == 0, follower.log()
 
 
+@pytest.mark.release
 def test_migrations_and_seeding_do_without_it(site: Operator, store: Store) -> None:
     site.commit({0: b'root'}, {1: b'lost'})
     lose(site, store)
@@ -306,6 +309,7 @@ def stop_referencing(site: Operator, store: Store) -> int:
     return last
 
 
+@pytest.mark.release
 def test_a_pin_needs_no_right_to_delete(site: Operator, store: Store) -> None:
     last = stop_referencing(site, store)
     for id in 1, 2:

@@ -223,6 +223,7 @@ def test_a_forced_start_that_loses_transactions(tmp_path: Path) -> None:
         assert site.restored('--branch', 1) == then
 
 
+@pytest.mark.release
 def test_databases_that_were_put_back_to_older_copies(site: Site) -> None:
     """The history has the same id."""
     cluster = site.cluster
@@ -358,6 +359,7 @@ def test_following_obeys_sigterm_while_the_cluster_is_away(site: Site) -> None:
     assert time.monotonic() - began < 15 and 'is complete up to' in follower.log()
 
 
+@pytest.mark.release
 def test_following_outlasts_another_cluster_at_the_address(site: Site) -> None:
     cluster = site.cluster
     site.commit({0: b'root'})
@@ -375,6 +377,7 @@ def test_following_outlasts_another_cluster_at_the_address(site: Site) -> None:
     assert follower.runs, follower.log()
 
 
+@pytest.mark.release
 def test_following_while_nodes_are_killed(tmp_path: Path) -> None:
     folder = tmp_path / 'backup'
     with Cluster(storages=2, replicas=1, masters=3, admin=True) as cluster:

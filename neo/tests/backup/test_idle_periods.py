@@ -202,6 +202,7 @@ def test_a_run_that_finds_nothing_new_proves_the_night(single: Site, tmp_path: P
     assert 'current until' in succeeds('--list', single.folder, *encrypted)
 
 
+@pytest.mark.release
 def test_the_last_commit_is_offered_on_a_terminal(single: Site, tmp_path: Path) -> None:
     def status_after(answer: bytes) -> int:
         screen, device = pty.openpty()

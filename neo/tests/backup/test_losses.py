@@ -162,7 +162,7 @@ def test_an_imported_undo_may_point_to_a_deletion(single: Site) -> None:
     assert on_a_standby(site) == site.contents()
 
 
-@pytest.mark.long
+@pytest.mark.release
 def test_a_standby_stops_at_a_loss_and_a_takeover_saves_what_it_hides(single: Site) -> None:
     site, large = single, b'1' * BATCH_BYTES
     first = site.commit({0: b'root 1'}, {1: large})
@@ -199,6 +199,7 @@ def test_corrupt_records_in_the_packed_range(replicated: Site) -> None:
     assert site.restored() == then
 
 
+@pytest.mark.release
 def test_a_blob_that_all_copies_lack_is_not_taken_for_packed(replicated: Site) -> None:
     site = replicated
     site.commit({0: b'root 1 2'}, {1: b'one', 2: b'two'})

@@ -119,6 +119,7 @@ def test_a_migration_is_reported_until_it_ends_and_then_needs_a_backup(watched: 
     assert not problems(cluster)
 
 
+@pytest.mark.release
 def test_commits_after_an_unfinished_migration_are_never_to_be_truncated(tmp_path: Path) -> None:
     with Cluster(admin=True) as cluster:
         site = Site(cluster, tmp_path)
@@ -143,6 +144,7 @@ def test_commits_after_an_unfinished_migration_are_never_to_be_truncated(tmp_pat
         assert not problems(cluster)
 
 
+@pytest.mark.release
 def test_a_failed_check_is_reported_until_one_passes(watched: Site) -> None:
     site, cluster = watched, watched.cluster
     check = '--check', site.folder, *address(cluster)

@@ -198,6 +198,7 @@ def test_hold_and_pin_belong_to_the_backup_and_not_to_its_copies(
 
 
 # -- outages --------------------------------------------------------------------------------------
+@pytest.mark.release
 def test_follow_collects_commits_and_saves_them_when_it_is_stopped(
         single: Site, proxy: FaultyStore) -> None:
     site = single
@@ -238,7 +239,7 @@ def test_follow_outlasts_outages_and_reports_only_what_is_saved(
     assert 'may not be saved' in follower.log() and reported(site) == saved
 
 
-@pytest.mark.long
+@pytest.mark.release
 @pytest.mark.parametrize('interval', [0, 3600])
 def test_follow_fails_if_it_is_stopped_with_unsaved_commits(single: Site, proxy: FaultyStore,
                                                             interval: int) -> None:
@@ -265,6 +266,7 @@ def test_follow_is_stopped_during_a_long_turn_of_an_expiry(single: Site,
     assert follower.wait() == 0 and reported(single) == last, follower.log()
 
 
+@pytest.mark.release
 def test_a_check_that_cannot_reach_the_store_raises_the_alert(
         single: Site, proxy: FaultyStore, monkeypatch: pytest.MonkeyPatch) -> None:
     single.commit({0: b'root'})
@@ -317,6 +319,7 @@ def test_a_restore_continues_after_an_outage(single: Site, proxy: FaultyStore, o
         assert Site(new, site.directory).contents()[1][2] == b'blob'
 
 
+@pytest.mark.release
 def test_a_file_that_could_not_be_read_is_read_again(
         single: Site, proxy: FaultyStore, monkeypatch: pytest.MonkeyPatch) -> None:
     single.commit({0: b'root'})

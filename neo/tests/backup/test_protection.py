@@ -177,6 +177,7 @@ def test_another_cluster_writes_nothing(single: Site) -> None:
         assert {method for method, _ in proxy.requests} <= {'GET', 'HEAD'}
 
 
+@pytest.mark.release
 def test_backups_need_no_deletion_and_restores_no_writing(single: Site) -> None:
     bucket = new_prefix()
     with FaultyStore(bucket.endpoint) as proxy:

@@ -316,6 +316,7 @@ def test_an_overtaken_full_backup_is_kept_if_it_can_restore_something(site: Site
     assert site.restored('--at', hex(first), '--branch', 1)[1][1] == b'deleted'
 
 
+@pytest.mark.release
 def test_a_record_whose_metadata_was_pruned_is_copied(single: Site) -> None:
     """A forced start with an older copy can leave such records."""
     site = single
@@ -349,6 +350,7 @@ def test_one_object_is_restored_although_its_history_is_pruned(site: Site) -> No
                                              '0x1', '--at', hex(first))
 
 
+@pytest.mark.release
 def test_a_restore_adopts_the_policies_and_suspends_two(site: Site) -> None:
     for _ in range(2):
         site.commit({0: b'root'})
@@ -455,6 +457,7 @@ def test_readers_of_the_history_that_pruning_overtakes(site: Site) -> None:
         site.commit({}, undo=written[0])
 
 
+@pytest.mark.release
 def test_a_mysql_storage_prunes_and_lists_serials(tmp_path: Path) -> None:
     with Cluster(admin=True, mysql=(1,)) as cluster:
         site = Site(cluster, tmp_path)

@@ -126,6 +126,7 @@ def test_a_blob_costs_one_request_each_way_and_an_idle_cluster_none(
     assert len(requests(store)) < len(blobs) + FEW + 20
 
 
+@pytest.mark.release
 @pytest.mark.parametrize('key', [None, KEY])
 def test_the_catalog_is_disposable_and_hides_no_change(
         store: FaultyStore, medium: BucketMedium, key: bytes | None) -> None:
@@ -190,6 +191,7 @@ def test_the_index_of_a_merged_file_is_read_at_once(store: FaultyStore, medium: 
         assert len(requests(store)) == 3
 
 
+@pytest.mark.release
 def test_a_listing_of_contents_does_not_outlive_their_removal(store: FaultyStore,
                                                               medium: BucketMedium) -> None:
     blobs = numbered(2 * FEW)
@@ -230,6 +232,7 @@ def meeting(store: FaultyStore, method: str, paths: list[str]) -> threading.Barr
     return barrier
 
 
+@pytest.mark.release
 def test_transfers_overlap_and_each_is_made_once(store: FaultyStore, medium: BucketMedium) -> None:
     blobs = numbered(20)
     late = [sha256(data).hexdigest() for data in blobs[-8:]]

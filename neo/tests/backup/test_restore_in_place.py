@@ -76,6 +76,7 @@ def test_going_back_to_last_night_and_forth_again(site: Installation) -> None:
     assert site.cluster.ask(DescribeCluster()).staging is None
 
 
+@pytest.mark.release
 def test_a_later_backup_moves_the_default(site: Installation) -> None:
     last_night, _ = have_a_bad_day(site)
     tid, _, _ = last_night[0]
@@ -90,6 +91,7 @@ def test_a_later_backup_moves_the_default(site: Installation) -> None:
     assert site.contents() == wednesday
 
 
+@pytest.mark.release
 def test_a_night_without_commits_moves_the_default_once_the_site_goes_on(
         site: Installation) -> None:
     def default() -> str:
@@ -106,6 +108,7 @@ def test_a_night_without_commits_moves_the_default_once_the_site_goes_on(
     assert default().startswith(tid_text(evening))
 
 
+@pytest.mark.release
 def test_a_time_after_the_last_backup_is_found_in_the_new_one(site: Installation) -> None:
     _, today = have_a_bad_day(site)
     site.commit(b'worse')
@@ -129,6 +132,7 @@ def test_a_time_after_a_restore_needs_no_backup_in_between(site: Installation) -
     assert site.contents() == wanted, said
 
 
+@pytest.mark.release
 @pytest.mark.parametrize('packs', [False, pytest.param(True, marks=pytest.mark.release)])
 def test_what_happens_during_the_wait_is_noticed(site: Installation, packs: bool) -> None:
     def go_on() -> None:
@@ -151,6 +155,7 @@ def test_what_happens_during_the_wait_is_noticed(site: Installation, packs: bool
     assert site.contents() == present
 
 
+@pytest.mark.release
 def test_a_packed_point_is_restored_and_nobody_sees_a_part_of_it(site: Installation) -> None:
     last_night, today = have_a_bad_day(site, packs=True)
     blob = file_of(site, b'tuesday')
@@ -271,6 +276,7 @@ def test_a_commit_during_the_question_is_kept(site: Installation) -> None:
     assert 'applications are connected' in site.restore_in_place(status=1, stops_applications=False)
 
 
+@pytest.mark.release
 def test_the_loss_is_named_if_the_present_data_cannot_be_saved(
         site: Installation, monkeypatch: pytest.MonkeyPatch) -> None:
     last_night, _ = have_a_bad_day(site)
@@ -310,6 +316,7 @@ def test_a_lost_disk(site: Installation) -> None:
     assert site.contents() == new_site
 
 
+@pytest.mark.release
 def test_an_interrupted_move_of_the_old_backup_is_completed(site: Installation) -> None:
     last_night, _ = have_a_bad_day(site)
     site.replace()
@@ -346,6 +353,7 @@ def test_an_unfit_backup_is_refused_or_named_before_the_erasure(site: Installati
     assert 'does not have the requested time' in question_in(later)
 
 
+@pytest.mark.release
 def test_a_restore_resumes_from_its_own_source_and_point(site: Installation) -> None:
     site.commit(b'monday')
     wanted = site.contents()

@@ -115,6 +115,7 @@ def test_a_restore_is_an_exact_copy(site: Site, other: Cluster) -> None:
     assert u64(other.client().new_oid()) >= OID_MARGIN      # the source may have used more
 
 
+@pytest.mark.release
 def test_a_standby_gets_the_metadata_of_packed_transactions(site: Site, other: Cluster) -> None:
     site.cluster.drop_policies()
     site.commit({0: b'root 1 2', 1: b'one'}, {2: b'first'})
@@ -174,6 +175,7 @@ def test_the_backup_of_a_new_cluster_records_its_restore(single: Site, other: Cl
     assert [end.last for end in single.open().timelines.read().restores] == [last]
 
 
+@pytest.mark.release
 def test_resuming_refuses_what_others_have_committed(site: Site, other: Cluster) -> None:
     for oid in range(11):
         site.commit({oid: os.urandom(MiB)})
@@ -186,6 +188,7 @@ def test_resuming_refuses_what_others_have_committed(site: Site, other: Cluster)
         '--restore', site.folder, *address(other))
 
 
+@pytest.mark.release
 def test_the_storages_verify_the_data(site: Site, tmp_path: Path) -> None:
     site.commit({0: b'root'}, {1: b'a blob that a disk will damage' * 200})
     site.back_up()
@@ -198,6 +201,7 @@ def test_the_storages_verify_the_data(site: Site, tmp_path: Path) -> None:
         assert 'is corrupt' in fails('--restore', site.folder, *address(other))
 
 
+@pytest.mark.release
 def test_what_is_imported_in_between_is_noticed(site: Site, other: Cluster) -> None:
     tid = site.commit({0: os.urandom(MiB)})
     for oid in range(1, 4):
@@ -217,6 +221,7 @@ def test_what_is_imported_in_between_is_noticed(site: Site, other: Cluster) -> N
         assert not target.note_checkpoint()
 
 
+@pytest.mark.release
 @on_both_media
 def test_a_resumed_restore_deletes_what_a_pack_has_removed(site: Site, other: Cluster) -> None:
     site.cluster.drop_policies()
@@ -253,6 +258,7 @@ def test_a_branch_may_mix_both_formats(site: Site, other: Cluster) -> None:
     assert_same(site, other)
 
 
+@pytest.mark.release
 def test_a_restore_continues_another_kind_of_copy(site: Site, other: Cluster) -> None:
     first = site.commit({0: b'root'}, {1: b'first'})
     site.commit({}, {2: b'second'})

@@ -95,6 +95,7 @@ def test_a_full_backup_disk_recovers_once_something_has_expired(single: Site,
     check_points(single, editor, horizon)
 
 
+@pytest.mark.release
 def test_expired_blobs_make_room_too(single: Site, disk: SmallDisk) -> None:
     editor = Editor(single)
     for _ in range(8):
@@ -108,6 +109,7 @@ def test_expired_blobs_make_room_too(single: Site, disk: SmallDisk) -> None:
     assert single.restored() == single.contents()
 
 
+@pytest.mark.release
 @pytest.mark.parametrize('keep, is_packed', [(None, True), (KEEP, False)])
 def test_a_backup_in_which_nothing_can_expire_uses_the_whole_disk(
         single: Site, disk: SmallDisk, keep: float | None, is_packed: bool) -> None:
@@ -163,6 +165,7 @@ def test_what_came_after_the_pack_is_no_reason_for_a_reserve(single: Site, disk:
     assert single.restored() == single.contents()
 
 
+@pytest.mark.release
 def test_a_pack_before_the_first_backup_is_no_reason_for_a_reserve(single: Site,
                                                                    disk: SmallDisk) -> None:
     editor = Editor(single)
@@ -195,6 +198,7 @@ def test_a_new_file_leaves_the_room_for_its_own_rewrite(single: Site, disk: Smal
         back_up(single)
 
 
+@pytest.mark.release
 def test_making_room_for_others_saves_nothing_and_needs_little(single: Site,
                                                                disk: SmallDisk) -> None:
     editor = Editor(single)

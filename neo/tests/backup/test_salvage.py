@@ -150,6 +150,7 @@ def test_a_resumed_restore_lists_earlier_losses(single: Site, spare: Cluster) ->
         flip(path_of(site, b'lost later'), 0)
 
 
+@pytest.mark.release
 def test_a_store_that_is_gone_is_asked_once(single: Site, store: Store) -> None:
     site = single
     site.commit({0: b'root'}, {1: b'included', 2: b'recorded'})
@@ -174,6 +175,7 @@ def test_a_store_that_is_gone_is_asked_once(single: Site, store: Store) -> None:
     assert len(store.requests) == 1 and destination.files()[1] == b'included'
 
 
+@pytest.mark.release
 @pytest.mark.parametrize('fault', [
     'missing', 'mistyped', 'denied', pytest.param('expired', marks=pytest.mark.release)])
 def test_wrong_credentials_are_no_loss(single: Site, store: Store, fault: str,
@@ -230,6 +232,7 @@ def test_a_corrupt_object_is_not_reused(single: Site, store: Store) -> None:
     assert destination.files() == blobs
 
 
+@pytest.mark.release
 @pytest.mark.parametrize('options', [[], pytest.param(['--no-history'], marks=pytest.mark.release)])
 def test_a_migration_trusts_no_corrupt_object(single: Site, store: Store,
                                               options: list[str]) -> None:

@@ -90,6 +90,7 @@ def test_a_seeded_standby_follows_from_the_end_of_the_backup(site: Site, lyon: C
     check_same(site, lyon)
 
 
+@pytest.mark.release
 @pytest.mark.parametrize('is_seeded', [True, False])
 def test_a_standby_needs_a_backup_after_its_first_copy(site: Site, lyon: Cluster,
                                                        is_seeded: bool) -> None:
@@ -109,6 +110,7 @@ def test_a_standby_needs_a_backup_after_its_first_copy(site: Site, lyon: Cluster
     assert lyon.describe().backup.last
 
 
+@pytest.mark.release
 def test_the_upstream_was_truncated_and_packed_after_the_backup(site: Site, lyon: Cluster) -> None:
     kept = site.commit({0: b'root 1 2', 1: b'one', 2: b'garbage'})
     site.commit({1: b'truncated'})
@@ -120,6 +122,7 @@ def test_the_upstream_was_truncated_and_packed_after_the_backup(site: Site, lyon
     check_same(site, lyon)
 
 
+@pytest.mark.release
 def test_the_upstream_has_pruned_past_the_backup(site: Site, lyon: Cluster) -> None:
     """The standby has the chunks of an undo under its tid, and lacks those of no blob."""
     site.commit({0: b'root 1 2 3', 3: b'deleted later'}, {1: b'undone to', 2: b'replaced'})
@@ -184,6 +187,7 @@ def test_refusals(site: Site) -> None:
     assert 'itself' in fails(*seeding)
 
 
+@pytest.mark.release
 def test_the_backup_of_another_cluster_is_refused_first(site: Site, lyon: Cluster) -> None:
     """That of an earlier standby, for example."""
     with Cluster(name='nice') as nice:

@@ -20,7 +20,7 @@ def check(uri: str) -> None:
             assert callable(storage) and isinstance(others, dict)
 
 
-@pytest.mark.long
+@pytest.mark.release
 @given(st.text(max_size=60))
 @example('neo://x@[::1:2')
 def test_any_text(text: str) -> None:

@@ -105,6 +105,7 @@ def test_cache_misses(site: Site) -> Cost:
     return expect(site.meter(site.read, storage, site.oids), site.size, reader=site.size)
 
 
+@pytest.mark.release
 @pytest.mark.parametrize('size', [100, pytest.param(1000, marks=pytest.mark.release)])
 def test_a_page_takes_as_few_round_trips_in_each_state(size: int) -> None:
     trips = {}

@@ -253,6 +253,7 @@ def test_a_member_of_a_group(server, caplog):
             server.execute('UNINSTALL PLUGIN group_replication')
 
 
+@pytest.mark.release
 def test_a_server_that_syncs_nothing(caplog):
     with MariaDB() as server:
         database = server.new_database()
@@ -370,6 +371,7 @@ def test_tables_keep_their_engine():
             MysqlEngine(database, 'InnoDB')
 
 
+@pytest.mark.release
 def test_a_server_that_ends(caplog):
     """Nobody guesses what was committed."""
     with MariaDB() as server:
@@ -406,6 +408,7 @@ def test_a_server_that_stands_still():
         engine.close()
 
 
+@pytest.mark.release
 @pytest.mark.parametrize('driver', mysql_server.DRIVERS)
 def test_large_data(database, driver):
     """Larger than what the server takes at once."""
@@ -567,6 +570,7 @@ def test_a_server_without_myisam(caplog):
     assert caplog.text.count('does not allow the engine MyISAM; no space is kept in reserve') == 1
 
 
+@pytest.mark.release
 def test_an_encrypted_connection(tmp_path):
     """By TCP, to a server whose certificate is that of its host."""
     need_program('openssl')

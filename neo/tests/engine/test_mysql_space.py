@@ -251,6 +251,7 @@ def test_a_server_that_requires_primary_keys_is_probed(tmp_path: Any) -> None:
             assert engine.space() is not None
 
 
+@pytest.mark.release
 def test_probes_are_asked_for_and_not_logged(tmp_path: Any, caplog: Any) -> None:
     with SmallServer(tmp_path, Elsewhere, '--log-bin', '--sync-binlog=1') as small:
         database = small.server.new_database()

@@ -306,6 +306,7 @@ def test_a_disk_smaller_than_the_reserve_is_not_said_to_be_empty(tmp_path):
 
 
 # -- when it is full all the same -------------------------------------------------------------
+@pytest.mark.release
 def test_the_message_names_path_free_and_reserve(path, disk):
     engine = SqliteEngine(path)
     add(engine, 1, 10, [], [record(1)])

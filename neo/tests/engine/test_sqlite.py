@@ -460,7 +460,7 @@ def pages_written(engine, call):
     return engine._file._write_files('PRAGMA wal_checkpoint(PASSIVE)')[0][1]
 
 
-@pytest.mark.long
+@pytest.mark.release
 def test_locks_and_drops_cost_their_rows_and_not_their_bytes(path):
     engine = SqliteEngine(path)
     data = b'x' * (1 << 20)

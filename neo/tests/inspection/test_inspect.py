@@ -144,6 +144,7 @@ def test_missing_objects_are_those_that_fsrefs_finds(site: Site, tmp_path: Any) 
     assert (missing['class'], missing['revisions']) == (PAGE, [])
 
 
+@pytest.mark.release
 @pytest.mark.parametrize('seed', range(3))
 def test_random_graphs_with_and_without_the_index(site: Site, caplog: Any, seed: int) -> None:
     writer, chance = test_reference_index.Site(site.cluster, caplog), Random(seed)
@@ -185,6 +186,7 @@ def test_a_back_pointer_with_the_name_of_a_registry_hides_nothing(site: Site) ->
     assert site.ask('inspect', oid_of(draft), '--path')['path'] == 'workflow/draft'
 
 
+@pytest.mark.release
 @pytest.mark.parametrize('seed', range(3))
 def test_reachable_is_what_a_pack_keeps_whatever_the_detours(site: Site, seed: int) -> None:
     chance = Random(seed)
@@ -235,6 +237,7 @@ def test_zlibstorage() -> None:
             assert site.ask('inspect', oid_of(page), '--path')['path'] == PATH
 
 
+@pytest.mark.release
 @pytest.mark.parametrize('is_corrupt', [False, True])
 def test_what_cannot_be_read_is_never_called_fine(site: Site, is_corrupt: bool) -> None:
     page = site.fill()

@@ -49,6 +49,7 @@ def test_filters(site: Site) -> None:
     assert site.ctl('log', '--since', edited, '--until', created).returncode == 2
 
 
+@pytest.mark.release
 def test_blobs_deletions_undos_and_hostile_text(site: Site) -> None:
     page, blob = site.root['both'] = Page(text='a' * 1000), Blob(bytes(600_000))
     created = site.commit('zoë\x1b[2J', 'one\ntwo \u202e')
@@ -109,6 +110,7 @@ def test_a_packed_folder_is_looked_for_in_the_backup(site: Site) -> None:
         recover_item(site.root['site'], 'news', int(deletion, 16))
 
 
+@pytest.mark.release
 def test_on_a_standby(site: Site) -> None:
     page = site.fill()
     lost = site.lose(page.body)
@@ -125,6 +127,7 @@ def test_on_a_standby(site: Site) -> None:
             assert standby.ctl(*words) == site.cluster.ctl(*words)
 
 
+@pytest.mark.release
 def test_it_agrees_with_fsdump_on_an_export(site: Site, tmp_path: Any) -> None:
     site.fill().text = 'new'
     site.commit('ed', '/site/edit')
@@ -145,6 +148,7 @@ def test_it_agrees_with_fsdump_on_an_export(site: Site, tmp_path: Any) -> None:
         for found in logged]
 
 
+@pytest.mark.release
 @pytest.mark.parametrize('damaged', [[1], None])
 def test_damage_costs_only_what_no_copy_has(site: Site, damaged: Any) -> None:
     made = []
@@ -163,6 +167,7 @@ def test_damage_costs_only_what_no_copy_has(site: Site, damaged: Any) -> None:
     assert [row['bytes'] is None for row in site.ask('log', made[3])['records']] == [is_lost, False]
 
 
+@pytest.mark.release
 def test_a_closed_pipe_ends_it_quietly(site: Site) -> None:
     reader, writer = os.pipe()
     os.close(reader)
@@ -173,6 +178,7 @@ def test_a_closed_pipe_ends_it_quietly(site: Site) -> None:
             assert done.stderr == b''
 
 
+@pytest.mark.release
 def test_top_names_a_writer_of_many_small_transactions(site: Site) -> None:
     since = hex(int(site.commit(), 16) + 1)
     for user, times, size in ('editor', 2, 5000), ('cron', 40, 2000):

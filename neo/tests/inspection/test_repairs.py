@@ -212,6 +212,7 @@ def test_the_scripts_can_be_mixed_and_repeated_in_one_console(site: Site) -> Non
     assert b'first' in site.db.storage.load(page._p_oid)[0]
 
 
+@pytest.mark.release
 def test_lost_files_are_listed_until_they_are_replaced(tmp_path: Path) -> None:
     path, blobs = tmp_path / 'Data.fs', tmp_path / 'blobs'
     names = 'uploaded', 'deleted', 'kept', 'garbage'

@@ -30,6 +30,7 @@ def test_life(seed: int, tmp_path: Path) -> None:
         life.run(20)
 
 
+@pytest.mark.release
 def test_partial_data_never_passes_as_whole(life: Life) -> None:
     """`tools/life --preset partial` runs the other operations of this kind."""
     life.names = ['commit']

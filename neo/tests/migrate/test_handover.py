@@ -128,6 +128,7 @@ def test_other_storages_have_no_handover(tmp_path: Path) -> None:
     assert backend_settings(zope_file(tmp_path / 'zope.conf', '<mappingstorage/>')) is None
 
 
+@pytest.mark.release
 @pytest.mark.parametrize('kind', ['postgresql', 'sqlite'])
 def test_a_file_that_ignores_the_variable(kind: str, new_site: Any,
                                           monkeypatch: pytest.MonkeyPatch) -> None:
@@ -178,6 +179,7 @@ def test_a_site_without_the_variable_moves_while_zope_is_stopped(new_site: Any) 
     assert on_neo() == pages
 
 
+@pytest.mark.release
 def test_sessions_with_a_name_of_the_site(new_site: Any) -> None:
     site = new_site('postgresql')
     config = site.store.config
@@ -189,6 +191,7 @@ def test_sessions_with_a_name_of_the_site(new_site: Any) -> None:
         assert 'not checked: whether other backends' in site.move()
 
 
+@pytest.mark.release
 def test_the_session_of_a_stopped_backend_can_be_ended(new_site: Any) -> None:
     import psycopg2
     site = new_site('postgresql')
@@ -204,6 +207,7 @@ def test_the_session_of_a_stopped_backend_can_be_ended(new_site: Any) -> None:
         site.move()
 
 
+@pytest.mark.release
 def test_a_writer_of_another_role_is_found_among_many_readers(new_site: Any) -> None:
     import psycopg2
     site = new_site('postgresql')
@@ -220,6 +224,7 @@ def test_a_writer_of_another_role_is_found_among_many_readers(new_site: Any) -> 
         assert 'The writers are session %d ' % writer.get_backend_pid() in site.refusal()
 
 
+@pytest.mark.release
 def test_a_replica_is_not_asked(new_site: Any, tmp_path: Path) -> None:
     site = new_site('postgresql')
     site.edit()
@@ -242,6 +247,7 @@ def copied(new_site: Any, monkeypatch: pytest.MonkeyPatch) -> Iterator[Any]:
     yield create
 
 
+@pytest.mark.release
 @pytest.mark.parametrize('kind', ['postgresql', 'postgresql-free'])
 def test_a_run_that_fails_before_it_copies_closes_a_stale_copy(kind: str, copied: Any) -> None:
     site = copied(kind)
@@ -254,6 +260,7 @@ def test_a_run_that_fails_before_it_copies_closes_a_stale_copy(kind: str, copied
     assert on_neo() == pages
 
 
+@pytest.mark.release
 def test_a_source_that_is_refused_closes_a_stale_copy(copied: Any) -> None:
     site = copied('postgresql')
     site.store.execute("SELECT setval('zoid_seq', %d)" % (1 << 50))
@@ -266,6 +273,7 @@ def test_a_source_that_is_refused_closes_a_stale_copy(copied: Any) -> None:
     on_neo()
 
 
+@pytest.mark.release
 def test_a_stale_copy_that_was_packed_is_made_again(copied: Any) -> None:
     site = copied('postgresql')
     output, status = site.cluster.ctl('pack', '--days', '0', '-y')
@@ -280,6 +288,7 @@ def test_a_stale_copy_that_was_packed_is_made_again(copied: Any) -> None:
     assert on_neo() == pages
 
 
+@pytest.mark.release
 def test_a_source_that_has_not_moved_on_leaves_the_copy_open(copied: Any) -> None:
     site = copied('postgresql')
     site.store.execute('ALTER TABLE blob_chunk RENAME COLUMN chunk TO hidden')
@@ -287,6 +296,7 @@ def test_a_source_that_has_not_moved_on_leaves_the_copy_open(copied: Any) -> Non
     on_neo()
 
 
+@pytest.mark.release
 def test_another_database_leaves_the_copy_open(new_site: Any, copied: Any) -> None:
     older = new_site('postgresql', 'older')
     older.edit()
@@ -297,6 +307,7 @@ def test_another_database_leaves_the_copy_open(new_site: Any, copied: Any) -> No
         on_neo()
 
 
+@pytest.mark.release
 def test_a_site_that_has_switched_is_left_alone(copied: Any) -> None:
     site = copied('postgresql')
     with closing(ZODB.DB(ZODB.config.storageFromString(ON_NEO))) as backend:
@@ -308,6 +319,7 @@ def test_a_site_that_has_switched_is_left_alone(copied: Any) -> None:
     assert on_neo() == pages
 
 
+@pytest.mark.release
 def test_only_a_site_that_has_gone_live_starts_on_a_marked_copy(new_site: Any) -> None:
     site = new_site('postgresql')
     site.edit()
@@ -321,6 +333,7 @@ def test_only_a_site_that_has_gone_live_starts_on_a_marked_copy(new_site: Any) -
     assert on_neo()
 
 
+@pytest.mark.release
 def test_a_backend_may_have_read_the_file_before_its_correction(
         new_site: Any, monkeypatch: pytest.MonkeyPatch) -> None:
     site = new_site('postgresql')
@@ -345,6 +358,7 @@ def test_a_session_that_is_no_backend_has_its_name() -> None:
         assert str(Session(7, name, None, None)) == 'session 7'
 
 
+@pytest.mark.release
 def test_a_copy_without_history_says_that_it_sees_no_writers(new_site: Any) -> None:
     site = new_site('postgresql')
     site.edit()
@@ -352,6 +366,7 @@ def test_a_copy_without_history_says_that_it_sees_no_writers(new_site: Any) -> N
     assert done.returncode == 0 and 'does not check for writers' in done.stderr
 
 
+@pytest.mark.release
 def test_the_way_back_into_a_file_that_is_read_only(new_site: Any) -> None:
     site = new_site('postgresql')
     pages = site.edit()

@@ -328,6 +328,7 @@ def backup(cluster, folder):
                       folder / 'Data.fs', '--blob-dir', folder / 'blobs')
 
 
+@pytest.mark.release
 def test_backups_and_a_pack(cluster, tmp_path):
     """After it, one in a new folder is needed, and who makes them is told."""
     first, second = tmp_path / 'first', tmp_path / 'second'

@@ -66,6 +66,7 @@ def test_greenlets(library: str, order: str) -> None:
                      order, reader_of(cluster.storages[0]))
 
 
+@pytest.mark.release
 def test_a_greenlet_waits_although_descriptors_have_run_out() -> None:
     need_package('gevent')
     done = python('-c', WITHOUT_DESCRIPTORS)

@@ -43,6 +43,7 @@ def test_a_prefix_that_was_taken_over(site: Operator, prefix: BucketClient) -> N
     assert 'belongs to another cluster, named rival' in site.refusal(prefix.bucket)
 
 
+@pytest.mark.release
 def test_a_prefix_that_is_claimed_at_the_same_time(site: Operator, prefix: BucketClient,
                                                    store: faults.FaultyStore) -> None:
     def overwrite(exchange: faults.Exchange) -> None:
@@ -53,6 +54,7 @@ def test_a_prefix_that_is_claimed_at_the_same_time(site: Operator, prefix: Bucke
     assert 'rival has just claimed' in said and not site.settings().buckets
 
 
+@pytest.mark.release
 def test_a_copy_that_cannot_be_checked(site: Operator, prefix: BucketClient,
                                        store: faults.FaultyStore) -> None:
     site.use(prefix.bucket, '--above', '0')
@@ -70,6 +72,7 @@ def test_nothing_is_claimed_if_the_primary_refuses(site: Operator) -> None:
     assert 'which is the limit' in site.refusal(new_prefix())
 
 
+@pytest.mark.release
 def test_retire_counts_down_for_a_pin_alone(site: Operator, prefix: BucketClient) -> None:
     site.use(prefix.bucket)
     pins.create(prefix, 'backup-1', 'a lost backup')

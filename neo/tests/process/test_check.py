@@ -80,6 +80,7 @@ def test_check(kind):
         assert [content(database) for database in cluster.databases] == [expected] * 3
 
 
+@pytest.mark.release
 def test_check_every_repairs_without_a_command():
     with Cluster(storages=3, replicas=2, admin=True) as cluster:
         fill(cluster)

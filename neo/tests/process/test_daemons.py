@@ -309,6 +309,7 @@ def test_a_lost_master_is_named_and_awaited(cluster, ctl):
     cluster.wait_running()
 
 
+@pytest.mark.release
 def test_all_killed_and_started_again(cluster):
     cluster.restart()
     cluster.wait_running()

@@ -133,6 +133,7 @@ def test_a_backup_succeeds_and_its_lost_list_fails(cluster, tmp_path: Path):
     assert run([*backup, '--list'], CLOSED, 'stdout').stderr == ''
 
 
+@pytest.mark.release
 def test_ctrl_c_completes_a_migration_whose_tee_has_ended(tmp_path: Path):
     path = str(tmp_path / 'Data.fs')
     last = commit(path)

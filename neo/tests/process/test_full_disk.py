@@ -79,6 +79,7 @@ def test_the_last_copy_refuses_stores_above_the_reserve(disk):
         check(cluster.client(), done)
 
 
+@pytest.mark.release
 def test_a_pack_makes_room_in_the_last_copy(disk):
     """`neoctl pack` needs none itself, and the next commit finds what it has freed."""
     with Cluster(databases=[disk.folder + '/small.sqlite'], admin=True) as cluster:
@@ -105,6 +106,7 @@ def letters(cluster):
     return sorted(''.join(sorted(set(table.letters(id)))) for id in table.storages())
 
 
+@pytest.mark.release
 def test_writes_go_on_without_a_full_disk_and_it_comes_back(cluster, disk):
     client = cluster.client()
     commit(client, z64, z64, b'0')
@@ -177,6 +179,7 @@ def small(storage, pages):
     storage.module, storage.arguments = usual
 
 
+@pytest.mark.release
 def test_a_disk_that_is_full_without_a_warning(cluster, disk):
     """The storage stops with one line; started again with more space, it has all that was
     acknowledged, and says what became of the rest."""

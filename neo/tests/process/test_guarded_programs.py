@@ -86,6 +86,7 @@ def test_a_pack_of_history_that_is_to_be_kept(start):
         assert storage.undoLog(0, 9)
 
 
+@pytest.mark.release
 def test_a_pack_of_history_that_a_backup_lacks(start, tmp_path):
     with Cluster(admin=True) as cluster:
         site = Site(cluster, tmp_path)
@@ -104,6 +105,7 @@ def test_a_pack_of_history_that_a_backup_lacks(start, tmp_path):
         assert not site.storage.undoLog(0, 9)
 
 
+@pytest.mark.release
 def test_neobackup_counts_down_only_before_a_loss(start, tmp_path):
     with Cluster() as cluster:
         site = Site(cluster, tmp_path)

@@ -190,6 +190,7 @@ class Supervised:
         self.admin.close()
 
 
+@pytest.mark.release
 def test_supervisor(machine: Machine) -> None:
     with closing(Supervised(machine)) as cluster:
         wait_for(lambda: cluster.neoctl('print', 'cluster') == 'RUNNING', 'it runs', SLOW, .5)

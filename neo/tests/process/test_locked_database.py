@@ -86,6 +86,7 @@ def test_a_stop_does_not_wait_for_the_lock(server: MariaDB) -> None:
         editing.result()
 
 
+@pytest.mark.release
 def test_another_copy_takes_over(server: MariaDB, tmp_path: Any) -> None:
     databases = [server.new_database(), str(tmp_path / 'other.sqlite')]
     with Cluster(2, 1, databases=databases, admin=True) as cluster:

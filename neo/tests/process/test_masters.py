@@ -77,6 +77,7 @@ def test_who_knows_one_master_reaches_the_cluster(cluster):
         complete(cluster)
 
 
+@pytest.mark.release
 def test_nodes_that_know_one_master(tmp_path):
     """… which is gone when they look for the primary again."""
     with LocalCluster(tmp_path, replicas=1, masters=3, spawn=Fork) as cluster:
@@ -182,6 +183,7 @@ def test_another_cluster_at_the_address_of_one_that_is_down(cluster, root):
     complete(cluster)
 
 
+@pytest.mark.release
 def test_everything_is_killed_and_started_again(cluster, root):
     complete(cluster)
     commit(root)

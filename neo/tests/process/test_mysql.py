@@ -63,6 +63,7 @@ def test_a_server_is_lost(server, tmp_path, number, name):
         check_copies(cluster)
 
 
+@pytest.mark.release
 def test_a_server_that_went_back_in_time(server):
     """As after a failover to a replica that lags: only the operator may accept the loss."""
     with Cluster(1, databases=[server.new_database()], admin=True) as cluster:
@@ -87,6 +88,7 @@ def test_a_server_that_went_back_in_time(server):
         wait_for(lambda: add(storage, 0) in (4, 5), 'the older state')
 
 
+@pytest.mark.release
 def test_only_a_server(server):
     """Clients wait for it, if there is no other copy."""
     with Cluster(1, databases=[server.new_database()], admin=True) as cluster:
@@ -100,6 +102,7 @@ def test_only_a_server(server):
         assert add(storage, 1) == COMMITS + 1
 
 
+@pytest.mark.release
 def test_move_from_one_kind_to_another(server):
     """Without stopping anything."""
     with Cluster(1, admin=True) as cluster:
@@ -154,6 +157,7 @@ def test_the_commands_of_the_manual(server, tmp_path):
         assert add(cluster.client(), 1) == 4
 
 
+@pytest.mark.release
 def test_nobody_sees_the_password(server, tmp_path):
     server.execute('CREATE DATABASE x', "CREATE USER 'neo'@'localhost' IDENTIFIED BY 'geheim'",
                    "GRANT ALL ON x.* TO 'neo'@'localhost'")

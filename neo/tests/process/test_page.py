@@ -125,6 +125,7 @@ def test_text_from_users_reorders_no_line(pages: Pages, browser: Browser, user: 
     assert browser.value('printable(%s)' % json.dumps(user)) == printable(user)
 
 
+@pytest.mark.release
 @pytest.mark.parametrize('partitions', [1, MAX_PARTITIONS])
 @pytest.mark.parametrize('width', [320, 1400])
 def test_one_bad_cell_is_visible_in_any_table(pages: Pages, browser: Browser, partitions: int,
@@ -154,6 +155,7 @@ def test_charts_have_a_time_axis(browser: Browser) -> None:
     assert ticks == [['10:10', 33], ['10:20', 66]]
 
 
+@pytest.mark.release
 def test_copies_and_packs_say_how_long_they_take(pages: Pages, browser: Browser) -> None:
     found = pages.status()
     found['summary'].update(
@@ -207,6 +209,7 @@ def test_all_text_can_be_read(browser: Browser, scheme: str) -> None:
                for ink in inks for paper in (ground, card))
 
 
+@pytest.mark.release
 def test_the_keyboard_reaches_the_slider(browser: Browser) -> None:
     browser.reload()
     browser.shows('Commit latency')
@@ -214,6 +217,7 @@ def test_the_keyboard_reaches_the_slider(browser: Browser) -> None:
     assert browser.value('document.activeElement.ariaLabel') == 'Show another point in time'
 
 
+@pytest.mark.release
 def test_the_page_works_below_the_path_of_a_proxy(pages: Pages, browser: Browser) -> None:
     class Proxy(BaseHTTPRequestHandler):
         def do_GET(self) -> None:

@@ -94,6 +94,7 @@ db = ZODB.DB(storage(), **options)
 ''' % uri[1] + root)
 
 
+@pytest.mark.release
 def test_run_with_certificates() -> None:
     typed = re.search(r'# (make run TLS=\w+)', (ROOT / 'Makefile').read_text())
     assert typed

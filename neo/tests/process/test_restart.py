@@ -113,6 +113,7 @@ def test_clients_are_killed(cluster):
 
 # -- clean stops ----------------------------------------------------------------------------------
 # Each kind stops first, last, and both before and after each other kind.
+@pytest.mark.release
 @pytest.mark.parametrize('order', [('master', 'storage', 'admin'), ('storage', 'admin', 'master'),
                                    ('admin', 'master', 'storage')], ids='-'.join)
 def test_a_clean_stop_in_any_order(order):
@@ -146,6 +147,7 @@ def test_neoctl_stop_under_load(cluster):
     check_end(cluster, clients)
 
 
+@pytest.mark.release
 def test_a_stop_under_load(cluster):
     clients = Bank(cluster, 8)
     clients.wait_transfers(10)

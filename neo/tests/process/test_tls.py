@@ -84,6 +84,7 @@ def arguments_of(files: dict[str, str]) -> list[str]:
     return [part for key, file in files.items() for part in ('--' + key, file)]
 
 
+@pytest.mark.release
 def test_commands(cluster: Any, folder: Path, tmp_path: Path) -> None:
     options, admin = arguments_of(files(folder, 'anna')), ['-a', str(cluster.admin_port)]
     assert 'RUNNING' in run_command('neoctl', *admin, *options, 'print', 'cluster').stdout
@@ -197,6 +198,7 @@ def test_certificates_that_end_soon_are_told(folder: Path, tmp_path: Path) -> No
         assert 'is gone' not in cluster.master.log()        # no connection has ended for that
 
 
+@pytest.mark.release
 def test_an_application_certificate_is_reported_until_it_is_renewed(
         cluster: Any, folder: Path, tmp_path: Path) -> None:
     issue(folder, 'shop', 'client', [], 365, False, datetime.now(timezone.utc) - timedelta(345))

@@ -125,6 +125,7 @@ def test_an_empty_database_and_what_is_refused(cluster: Any) -> None:
     assert cluster.ctl('top', '--limit', '0')[1] == 2
 
 
+@pytest.mark.release
 def test_conflicts_of_all_clients(cluster: Any) -> None:
     with closing(ZODB.DB(cluster.client())) as one, closing(ZODB.DB(cluster.client())) as two:
         with one.transaction() as connection:

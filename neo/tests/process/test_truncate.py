@@ -110,6 +110,7 @@ def reads(db, **expected):
         return {name: root.get(name) for name in expected} == expected
 
 
+@pytest.mark.release
 def test_a_cluster_is_brought_back(cluster, db):
     root = db.open().root()
     kept = committed(db, root, a=1)
@@ -129,6 +130,7 @@ def test_a_cluster_is_brought_back(cluster, db):
     assert poll(lambda: reads(db, a=1, b=5), 30, .05)
 
 
+@pytest.mark.release
 def test_what_would_go_is_shown_and_asked_for(cluster, db):
     root = db.open().root()
     kept = committed(db, root, a=1)
@@ -189,6 +191,7 @@ def test_a_storage_that_was_away_removes_it_too(cluster, db):
     assert poll(lambda: reads(db, a=1, b=None), 60, .1)
 
 
+@pytest.mark.release
 def test_it_is_done_though_all_are_killed_meanwhile(cluster, db):
     root = db.open().root()
     kept = committed(db, root, a=1)

@@ -29,7 +29,7 @@ def test_some_lives() -> None:
     examine(range(200))
 
 
-@pytest.mark.long
+@pytest.mark.release
 def test_many_lives() -> None:
     examine(range(200, 500))
 

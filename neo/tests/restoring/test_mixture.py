@@ -276,6 +276,7 @@ def test_a_backup_that_was_fetched_after_the_deploy_is_restored(tmp_path: Path,
             'lock', replaced.name, earlier.name}
 
 
+@pytest.mark.release
 def test_a_fetched_backup_may_have_begun_after_that_of_the_cluster(tmp_path: Path) -> None:
     """A spare machine is older than the site that it replaces."""
     (tmp_path / 'lost').mkdir()

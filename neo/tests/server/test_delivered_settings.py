@@ -159,6 +159,7 @@ def test_a_secret_in_place_of_its_file_is_not_shown(new_server: NewServer, backu
         assert 'NEO_SECRET_FILE: cannot open' in text and SECRET not in text
 
 
+@pytest.mark.release
 def test_another_secret_is_named(new_server: NewServer, tmp_path: Path) -> None:
     server = new_server('volume', SECRET_FILE=key_file(tmp_path, 'one')).start()
     other = key_file(tmp_path, 'two')
@@ -183,6 +184,7 @@ def failing_directory_syncs(directory: Path, code: int) -> list[str]:
     return ['env', preloading(directory, 'no_directory_sync'), 'SYNC_ERRNO=%d' % code]
 
 
+@pytest.mark.release
 @pytest.mark.parametrize('code', [errno.EINVAL,
                                   pytest.param(errno.ENOTSUP, marks=pytest.mark.release)])
 def test_a_share_need_not_sync_directories(new_server: NewServer, backup: Path, tmp_path: Path,
@@ -237,6 +239,7 @@ def add_ipv4(server: Server, address: str) -> None:
     subprocess.run([*server.wrapper, 'sh', '-c', words], check=True)
 
 
+@pytest.mark.release
 @pytest.mark.parametrize('link_local', [pytest.param(False, marks=pytest.mark.release), True])
 def test_a_network_with_only_ipv6(on_ipv6: Server, link_local: bool, capfd: Output) -> None:
     if link_local:

@@ -40,6 +40,7 @@ def names_in(server, *arguments):
         return ' '.join(sorted(connection.root()))
 
 
+@pytest.mark.release
 def test_commands_that_write_pause_the_backup(new_server, backup, tmp_path):
     server = new_server('site', BACKUP=backup).start()
     server.edit('page')

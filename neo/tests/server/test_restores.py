@@ -142,6 +142,7 @@ def test_copies_of_production_leave_its_backup_alone(new_server, backup, tmp_pat
     production.wait_backup()
 
 
+@pytest.mark.release
 def test_a_damaged_database_is_set_aside_by_the_restore(new_server, backup):
     server = new_server('volume', BACKUP=backup).start()
     server.edit('page')

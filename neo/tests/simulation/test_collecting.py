@@ -110,6 +110,7 @@ def test_what_is_put_back_at_any_moment_of_the_next_one() -> None:
     assert came_back > 5
 
 
+@pytest.mark.release
 def test_the_cluster_is_told_to_keep_garbage_at_any_moment() -> None:
     """Nothing is gone, unless all that had to go was ordered by then."""
     kept, over = 0, False

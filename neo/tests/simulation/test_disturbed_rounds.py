@@ -66,6 +66,7 @@ def test_the_cluster_stops_the_round(event: Callable[[Scene], None], too_late_af
         assert scene.has(LEFT) == (too_late_after not in done), done
 
 
+@pytest.mark.release
 def test_another_cluster_takes_the_prefix_over() -> None:
     """The owner is the last thing that the worker reads before it commits or deletes."""
     for scene, done, step in at_each_step():
@@ -76,6 +77,7 @@ def test_another_cluster_takes_the_prefix_over() -> None:
         assert ownership.read(scene.bucket) == OTHER
 
 
+@pytest.mark.release
 def test_a_clone_announces_a_round() -> None:
     """Each looks for the other's announcement after making its own, so at most one deletes."""
     for scene, done, _ in at_each_step():
@@ -85,6 +87,7 @@ def test_a_clone_announces_a_round() -> None:
         assert scene.has(LEFT) == (ANNOUNCE not in done[:-1]), done
 
 
+@pytest.mark.release
 def test_a_backup_begins_from_a_standby_that_then_confirms() -> None:
     """At every moment, one of the two pins protects the object."""
     def pin_standby(scene: Scene) -> None:
@@ -109,6 +112,7 @@ def test_an_application_stores_the_same_content() -> None:
         assert scene.has(LEFT) == (used == [LEFT]) == (not is_marked), done
 
 
+@pytest.mark.release
 def test_the_store_refuses_a_request() -> None:
     """The round ends there, and the next one does not take its remains for those of a clone."""
     for scene, done, _ in at_each_step():

@@ -197,6 +197,7 @@ def test_a_switchover_needs_equal_versions(sites: TwoSites) -> None:
     sites.swap()
 
 
+@pytest.mark.release
 @pytest.mark.parametrize('is_reported', [True, False])
 def test_after_a_takeover_the_old_site_follows_once_it_is_finalized(sites: TwoSites,
                                                                     is_reported: bool) -> None:

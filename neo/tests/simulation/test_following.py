@@ -67,6 +67,7 @@ def stop_half_way(sites: TwoSites) -> None:
     sites.run_for(2)
 
 
+@pytest.mark.release
 def test_it_shows_and_serves_its_last_whole_state() -> None:
     with closing(TwoSites(1, batch=2)) as sites:
         write(sites.a)
@@ -96,6 +97,7 @@ def test_the_oracle_finds_a_state_that_is_not_whole() -> None:
         assert 'shows no whole state' in sites.b.world.violations[0]
 
 
+@pytest.mark.release
 def test_what_operators_see(sites: TwoSites) -> None:
     assert following(sites.b) is None
     sites.a.order(SetPackGc(False))
@@ -140,6 +142,7 @@ def test_it_is_behind_while_a_batch_is_on_the_line(sites: TwoSites) -> None:
     assert following(sites.b)['transactions']
 
 
+@pytest.mark.release
 def test_it_is_behind_until_it_shows_what_it_has(sites: TwoSites) -> None:
     fall_behind_a_pack(sites)
     serving, last = sites.b.sim.primary().serving, sites.a.tids[-1]
@@ -167,6 +170,7 @@ def test_an_admin_node_without_a_line_does_not_hold_up_one_with_a_slow_line() ->
         assert sites.run_for(120, lambda: transactions.last_told == sites.a.tids[-1])
 
 
+@pytest.mark.release
 def test_two_that_are_told_at_once_say_that_they_follow_each_other(sites: TwoSites) -> None:
     a, b = sites.a, sites.b
     b.order(START)
@@ -353,6 +357,7 @@ def test_the_number_of_a_copied_chunk_is_not_given_again(sites: TwoSites) -> Non
     assert described(sites.b).last_oid >= 10 ** 7
 
 
+@pytest.mark.release
 def test_a_forced_start_is_followed_and_what_it_loses_is_kept_once(sites: TwoSites) -> None:
     a, b = sites.a, sites.b
     b.order(START)
@@ -372,6 +377,7 @@ def test_a_forced_start_is_followed_and_what_it_loses_is_kept_once(sites: TwoSit
     assert sites.judge() == []
 
 
+@pytest.mark.release
 def test_another_cluster_of_the_same_name_is_not_followed(sites: TwoSites) -> None:
     sites.b.order(START)
     sites.run_for(2)

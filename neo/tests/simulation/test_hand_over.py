@@ -78,6 +78,7 @@ def test_an_orderly_stop_of_the_primary_fails_no_commit(seed: int,
     assert not sim.judge()
 
 
+@pytest.mark.release
 def test_an_operator_chooses_the_primary_and_no_commit_fails() -> None:
     sim = cluster()
     neoctl = Neoctl(sim)

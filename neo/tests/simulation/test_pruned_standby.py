@@ -84,6 +84,7 @@ def test_the_oracle_finds_an_object_whose_deletion_was_pruned() -> None:
         assert 'records differ' in sites.judge()
 
 
+@pytest.mark.release
 def test_a_promotion_in_the_gap_keeps_the_last_consistent_state(sites: TwoSites) -> None:
     whole = fall_behind_a_pack(sites)
     stop_half_way(sites)
@@ -92,6 +93,7 @@ def test_a_promotion_in_the_gap_keeps_the_last_consistent_state(sites: TwoSites)
     assert sites.b.tids and not described(sites.b).table.pruned
 
 
+@pytest.mark.release
 def test_switching_back_after_the_last_shared_transaction_was_pruned(sites: TwoSites) -> None:
     sites.b.order(START)
     sites.run_for(3)
@@ -138,6 +140,7 @@ def test_an_upstream_restored_from_an_old_copy_is_noticed_behind_pruning() -> No
         assert not b.world.violations
 
 
+@pytest.mark.release
 def test_policies_follow_the_upstream_and_apply_after_a_promotion(sites: TwoSites) -> None:
     sites.b.order(SetPolicy('check-every', 3600))
     sites.b.order(START)

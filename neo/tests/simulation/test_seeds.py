@@ -68,6 +68,7 @@ def test_the_seeds_choose_every_workload_fault_and_activity():
     assert not missing
 
 
+@pytest.mark.release
 @pytest.mark.parametrize('seed', [501, 502])
 def test_seeds_on_mariadb(mariadb, seed):
     """The same with real databases, which costs most of the time."""

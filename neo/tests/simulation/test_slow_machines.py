@@ -51,6 +51,7 @@ def bypassing(**options: Any) -> Site:
     return site
 
 
+@pytest.mark.release
 def test_a_bypassed_storage_stays_close_behind_and_counts_as_absent() -> None:
     site = bypassing()
     tid = site.sim.primary().serving.transactions.last_told
@@ -100,6 +101,7 @@ def test_the_next_primary_continues_the_bypass() -> None:
     site.recovers()
 
 
+@pytest.mark.release
 def test_the_policy_ends_a_bypass_and_survives_a_crash_of_all_nodes() -> None:
     site = bypassing()
     neoctl = Simulated(site.sim)
@@ -193,6 +195,7 @@ def test_a_crash_can_follow_a_slow_fsync() -> None:
     site.recovers()
 
 
+@pytest.mark.release
 def test_a_storage_that_keeps_crashing_is_only_named() -> None:
     site = Site().start()
     for _ in range(3):
@@ -242,6 +245,7 @@ def test_a_former_primary_does_not_revive_the_flapping() -> None:
     assert site.sim.primary().id == 'M1'
 
 
+@pytest.mark.release
 def test_planned_restarts_are_no_flapping() -> None:
     site = Site().start()
     for _ in range(4):
@@ -332,6 +336,7 @@ def test_a_slow_primary_stays_if_no_other_may_do_better(why: str) -> None:
     assert health.check(site.describe())[1].startswith('M1: slow on m1')
 
 
+@pytest.mark.release
 @pytest.mark.parametrize('seed', [
     pytest.param(seed, marks=() if seed == 20 else pytest.mark.release)
     for seed in (6, 13, 19, 20, 32, 33, 34)])

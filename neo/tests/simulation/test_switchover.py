@@ -216,6 +216,7 @@ def test_a_grant_outlasts_a_cut_link_and_a_restart(sites: TwoSites) -> None:
     assert sites.switchovers.settle() and state(sites) == [STANDBY, 1, ACTIVE, 1]
 
 
+@pytest.mark.release
 @pytest.mark.parametrize('sites', [dict(storages=2, replicas=1, stateful=('M1a',))], indirect=True)
 def test_a_grant_outlasts_a_forced_start_that_loses_commits(sites: TwoSites) -> None:
     a, b = sites.a, sites.b
@@ -332,6 +333,7 @@ def test_a_cluster_without_another_site_takes_nothing_over() -> None:
         assert table_of(sites.a).site == NO_SITE
 
 
+@pytest.mark.release
 def test_manual_failover_in_a_later_epoch(sites: TwoSites) -> None:
     sites.b.order(TAKEOVER)
     sites.swap()

@@ -418,7 +418,7 @@ def test_neomigrate_both_ways(tmp_path: Path) -> None:
         assert read(copy, place) == data
 
 
-@pytest.mark.long
+@pytest.mark.release
 def test_a_standby_reads_and_after_its_promotion_writes(tmp_path: Path) -> None:
     with Cluster(name='paris') as paris, Cluster(name='lyon', admin=True, start=False) as lyon:
         lyon.admin = lyon.daemon(

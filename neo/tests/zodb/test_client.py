@@ -76,6 +76,7 @@ def test_names_are_the_same_in_each_process(cluster):
     assert said.stdout.strip() == str([storage.sortKey(), storage.getName()])
 
 
+@pytest.mark.release
 @pytest.mark.parametrize('use', ['storage.sync(); storage.history(bytes(8), 1)',
                                  'storage.close()'])
 def test_a_finalizer_at_the_end_of_the_interpreter(cluster, use):
@@ -96,6 +97,7 @@ def test_a_finalizer_at_the_end_of_the_interpreter(cluster, use):
     assert said.stdout == 'True\n'
 
 
+@pytest.mark.release
 @pytest.mark.parametrize('module', ['os', 'neo.tests.forks'])
 def test_a_child_that_never_asks_for_anything_ends_at_once(cluster, module):
     """Its `atexit` functions are called, and threads that it does not have are not waited for."""

@@ -41,6 +41,7 @@ def test_a_retry_and_a_server_sync_see_the_last_commit(connections: Any, begins:
         assert loser.root()['number'] == synced.root()['number'] == number
 
 
+@pytest.mark.release
 def test_a_retry_finds_an_object_that_was_too_new(connections: Any) -> None:
     """Its oid may come from another database, whose invalidations have arrived earlier."""
     winner, loser, _ = connections

@@ -212,6 +212,7 @@ def test_a_tid_that_returns_with_other_data(site: Site) -> None:
     assert site.pack().oids == [1]
 
 
+@pytest.mark.release
 @pytest.mark.parametrize('damage', ["x'00' || data", 'SUBSTR(data, 1, 40)', '7',
                                     '(SELECT data FROM large ORDER BY id LIMIT 1)'])
 def test_a_damaged_block_is_rebuilt(site: Site, damage: str) -> None:
@@ -224,6 +225,7 @@ def test_a_damaged_block_is_rebuilt(site: Site, damage: str) -> None:
     assert site.read == 0
 
 
+@pytest.mark.release
 @pytest.mark.parametrize('lost', ['1', 'tid = (SELECT MAX(tid) FROM obj)'], ids=['all', 'last'])
 def test_a_revision_that_one_copy_has_lost(site: Site, lost: str) -> None:
     """Objects 1 and 13 share a partition, so either copy lacks one of them."""
@@ -234,6 +236,7 @@ def test_a_revision_that_one_copy_has_lost(site: Site, lost: str) -> None:
     assert site.pack(dry_run=True).oids == [3]
 
 
+@pytest.mark.release
 def test_a_revision_that_all_copies_have_lost(site: Site, caplog: Any) -> None:
     site.write({0: [1], 1: [4], 2: [], 3: [], 4: []})
     index_without_packing(site, site.write({0: [1], 1: [2]}))
@@ -285,6 +288,7 @@ def test_a_function_that_only_looks_the_same(site: Site, caplog: Any) -> None:
     assert 'the reference index has other references for object 0x0' in caplog.text
 
 
+@pytest.mark.release
 @pytest.mark.parametrize('times', [1, 100])
 def test_other_packs_remove_revisions_before_they_are_read(site: Site, times: int) -> None:
     site.write({0: [1], 1: [2], 2: [], 3: []})

@@ -278,6 +278,7 @@ def test_what_is_lost_with_its_connections_leaves_no_gap(cluster, function):
     assert [u64(tid) for tid, *_ in contents(storage)] == [FIRST]
 
 
+@pytest.mark.release
 def test_interrupts(cluster):
     """At many lines.  What `lastTransaction` says then is final: who goes on from there has all."""
     def interrupt():
@@ -323,6 +324,7 @@ def test_two_at_once(cluster):
     assert [u64(tid) for tid, *_ in contents(storage)] == [FIRST + 1, FIRST + 2]
 
 
+@pytest.mark.release
 def test_a_process_that_ends_without_a_word_has_committed_it(cluster):
     script = ('import sys; from neo.client.Storage import Storage;'
               'from neo.tests.zodb.test_restoring import restore;'
@@ -333,6 +335,7 @@ def test_a_process_that_ends_without_a_word_has_committed_it(cluster):
     assert len(contents(cluster.client())) == 500
 
 
+@pytest.mark.release
 def test_a_process_that_ends_commits_to_all(cluster):
     """The first one refuses what it was given."""
     script = ('import sys; from neo.client.Storage import Storage;'
