@@ -20,8 +20,11 @@ PLAN = RestorePlan(BackupPoint('/backup', 1, 5), None, 5, 0)
 @pytest.mark.parametrize('older', ['', 'master', 'admin'])
 def test_only_the_admin_node_is_not_ready(older: str) -> None:
     releases = Releases()
-    releases.upgraded.update({'master', 'storage1', 'admin'} - {older})
-    with Cluster(admin=True, spawn=releases, start=False) as cluster:
+    # The previous release creates the cluster: one of this release would refuse its nodes.
+    with Cluster(admin=True, spawn=releases) as cluster:
+        cluster.wait_running()
+        cluster.terminate()
+        releases.upgraded.update({'master', 'storage1', 'admin'} - {older})
         urls = []
         for daemon in cluster.master, cluster.storages[0], cluster.admin:
             daemon.arguments += ['--http', '127.0.0.1:0']

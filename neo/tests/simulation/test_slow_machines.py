@@ -269,7 +269,8 @@ def test_one_long_pause_is_no_sickness(seconds: float) -> None:
 @pytest.mark.release
 def test_short_stalls_that_keep_returning_are_named_lastingly_and_bypassed() -> None:
     site = Site().start()
-    site.sickness.flap(M2, down=2.5, up=7.5)
+    # Probes can miss half a second of each stall, and the rest must exceed a fifth of the time.
+    site.sickness.flap(M2, down=2.75, up=7.25)
     site.sim.run_for(30)
     for _ in range(10):
         assert 'S2: slow on m2' in site.check() and site.rate(3) > .9
