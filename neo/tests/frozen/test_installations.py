@@ -1,5 +1,7 @@
-"""The operator's directory of `neoctl init`, and the files of a machine that was installed."""
+"""The files of a machine that was installed, which keeps its daemons as UPGRADE describes.
+Turning it into a server installs packages, so the rehearsal tests that."""
 import json
+import re
 import shutil
 import sys
 from contextlib import closing
@@ -8,7 +10,6 @@ from pathlib import Path
 import pytest
 
 from ...client.Storage import Storage
-from ...scripts import neoctl
 from ..needs import need, need_package
 from ..network import Network, NoNetwork
 from ..process.installed import TIMEOUT, Machine
@@ -30,8 +31,12 @@ def test_an_installation_is_upgraded(name: str, tmp_path: Path,
         need('network namespaces', False)
     with closing(network), closing(Machine(network.hosts[0], tmp_path)) as machine:
         shutil.copytree('machine', machine.root, symlinks=True, dirs_exist_ok=True)
-        assert neoctl.main(['init', '--renew']) == 0
-        machine.neoctl('install', '-y', tmp_path / 'neo-cluster' / (machine.host + '.tar'))
+        (machine.root / 'var/log/neo').mkdir(exist_ok=True)
+        service = machine.root / 'etc/supervisor/conf.d/neo.conf'
+        service.write_text(re.sub(r'(?<=command = )\S+(?=/bin/)', sys.prefix, service.read_text()))
+        update = machine.start('supervisor.supervisorctl', '-c', '/etc/supervisord.conf',
+                               'update', 'neo')
+        assert update.wait(TIMEOUT) == 0, update.log()
         application = machine.start(__name__, tmp_path / 'recorded.json')
         assert application.wait(TIMEOUT) == 0, application.log()
 
