@@ -1,6 +1,7 @@
 """Sites that ran each daemon of the previous release in a container of its own move to neoservers,
 by the steps of UPGRADE.  The daemons have the variables of that release's own files."""
 import os
+import re
 import subprocess
 import sys
 from collections.abc import Callable, Iterator
@@ -116,6 +117,11 @@ def test_the_chart_takes_over_the_volumes_of_the_manifests(
             server.start()
             trio.wait_ready(server)
         history = history_of(database.storage)
+    first.wait_status('NEO 2.9 may still connect', 90)
+    refusal = first.ctl('finalize', '-y', status=1)
+    for old_admin in re.findall(r'\bA\d+', refusal):
+        first.ctl('drop', '-y', old_admin)
+    first.ctl('finalize', '-y')
     first.wait_status('OK', 90)
     with connect(trio.masters, 'main', tmp_path / 'other blobs', secret_file=secret) as database:
         assert history_of(database.storage) == history
@@ -166,6 +172,7 @@ def test_a_server_restores_the_last_backup_of_a_compose_project(
         assert files_in(database) == ['10', '9', 'moved']
         server.wait_saved(database.lastTransaction().hex())
     server.ctl('resume', '-y')
+    server.ctl('finalize', '-y')
     server.wait_status('OK')
 
     server.ctl('restore', '--in-place', '--from', Path(place.location, '9'), '-y')
