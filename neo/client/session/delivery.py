@@ -114,8 +114,7 @@ class Delivery:
             with mine:
                 if not self._begin(mine):
                     return True
-                while self._tell_next():
-                    pass
+                self._tell_all()
                 if not self._finish():
                     return False
         return True
@@ -128,8 +127,7 @@ class Delivery:
                 if self._begin(mine):
                     if not self._is_queued(ttid):
                         self._tell_late(ttid, tid)
-                    while ttid in self.own and self._tell_next():
-                        pass
+                    self._tell_up_to(ttid)
                     if not self._finish():
                         return
             if ttid in self.own:
@@ -207,6 +205,15 @@ class Delivery:
         return False
 
     # -- telling ----------------------------------------------------------------------------
+    # These loops must stay out of the callers' `with` blocks: see runtime/system/locks.py.
+    def _tell_all(self):
+        while self._tell_next():
+            pass
+
+    def _tell_up_to(self, ttid):
+        while ttid in self.own and self._tell_next():
+            pass
+
     def _tell_next(self):
         """Tell the first one; False if there is none, if it is for another thread to tell, or if it
         has failed.  What an own function raises is raised, once that harms nobody else."""

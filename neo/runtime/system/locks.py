@@ -4,6 +4,9 @@ Signal handlers and asynchronous exceptions can end a block anywhere.  `with` re
 it has acquired, but on Python 3.14 an exception can arrive after the acquisition and before `with`
 knows of it.  The lock would stay held forever, and other threads would hang.  So in the client,
 `with` takes only these locks, or a new one that no other thread knows yet.
+
+Before 3.15, `with` also misses an exception that arrives as a conditional loop jumps back, and so
+does `finally`.  A block that holds a lock therefore leaves its loops to a function.
 """
 import _thread
 import sys

@@ -95,11 +95,14 @@ class LogWriter:
                 return
             self._lines.append(line)
             self._size += len(line.data)
-            while self._size > limits.LOG_BUFFER and len(self._lines) > 1:
-                oldest = self._lines.popleft()
-                self._size -= len(oldest.data)
-                self._count_dropped(oldest)
+            self._drop_excess()
             self._submit()
+
+    def _drop_excess(self) -> None:
+        while self._size > limits.LOG_BUFFER and len(self._lines) > 1:
+            oldest = self._lines.popleft()
+            self._size -= len(oldest.data)
+            self._count_dropped(oldest)
 
     def reopen(self) -> None:
         """Continue in a new file of the same name, if the stream is a file of this writer."""
