@@ -427,7 +427,7 @@ class Supervisor:
                                   for node in (self._children.master, self._children.storage)),
                 'has_lost_backup': self._admission.was_emptied,
                 'watch': self._admission.watch,
-                'backup_outcome': self._admission.outcome,
+                'backup_outcome': self._admission.outcome | {'has_joined': self._group.has_joined},
                 'needs_decision': self._admission.needs_decision}
 
     def _change(self, caller: Caller, request: str) -> None:

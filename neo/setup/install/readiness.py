@@ -15,6 +15,7 @@ START_TIMEOUT = 120.0
 FAILOVER = 20.0
 BACKUP_TIMEOUT = 120.0          # after a crash, the server first watches the backup for a minute
 BACKUP_RETRY = 40.0             # in which a server tries its backup again
+JOINING = 20.0                  # in which a site of one server adds a new one by itself
 CATCH_UP_TIMEOUT = 3600.0
 PAUSE = .5                      # seconds between two questions
 REPORT_EVERY = 10.0
@@ -80,6 +81,10 @@ def await_backup(directory: str, timeout: float | None) -> None:
                 raise UsageError('the server is running, but its backup fails: '
                                  + one_line(outcome['failure']))
         elif not outcome['is_pending']:
+            return
+        elif not outcome['has_joined'] and waited > min(timeout or JOINING, JOINING):
+            print('the server has not been added to the site yet, so its backup is not checked.'
+                  ' The next deploy checks it')
             return
         elif waited > (timeout or BACKUP_TIMEOUT):
             raise UsageError('the server is running, but has not begun its backup: see its log')
