@@ -16,7 +16,8 @@ ROOT = Path(__file__).parents[2]
 AFTER_GATE = '$(test -e $RESULTS/gate && echo --after-gate)'
 ALL_CASES = 'NEO_TEST_CASES=all make test-all ARGS="' + AFTER_GATE + ' %s"'
 OTHER_PYTHON = ('export EXTRA=suites; tools/test-python {0} --quick &&'
-                ' tools/test-python {0} --after-quick -k "not (MariaDB or MinIO or Garage)"'
+                ' tools/test-python {0} --after-quick'
+                ' -k "not (MariaDB or MinIO or Garage or gevent)"'
                 ' neo/tests/{{protocol,cluster,client,storage,ctl,runtime}}'
                 ' neo/tests/scripts/test_options.py neo/tests/zodb/test_suites.py')
 # Shell commands, the short ones first, and the gate before the tests.
