@@ -59,12 +59,15 @@ class Model:
         self.tids[state] = tid
         self.intact.append(state)
 
-    def back_up(self) -> None:
+    def back_up(self, records_time: bool = False) -> None:
+        """The continuous backup saves each commit, but only now and then that none has followed."""
         self.saved.update(self.intact)
         self.last_saved = self.state
-        for moment in self._unproven + self._ended:
+        for moment in self._unproven:
+            moment.is_proven = records_time or moment.state != self.state
+        for moment in self._ended:
             moment.is_proven = True
-        self._unproven = []
+        self._unproven = [moment for moment in self._unproven if not moment.is_proven]
         self._ended = []
 
     def pack(self) -> None:
@@ -82,7 +85,7 @@ class Model:
 
     def restore(self, state: int) -> None:
         """A restore in place backs up before and after it replaces the data."""
-        self.back_up()
+        self.back_up(records_time=True)
         if state in self.intact:
             self.truncate(state)
         else:

@@ -190,6 +190,7 @@ def _parse(text: str) -> datetime:
 
 def _judge(site: Site, life: Life) -> list[str]:
     """Restore each moment, and return the faults."""
+    site.type('supervisorctl stop neoserver')       # or the backup would outgrow the listing
     listing = site.listing()
     site.say(listing)
     overview = Overview(listing)
