@@ -7,6 +7,7 @@ from typing import Any, NamedTuple
 
 import yaml
 
+from ...releases import PREVIOUS_RELEASE
 from .. import terminal
 from ..lab import wait_until
 from ..mishaps import expect
@@ -15,6 +16,8 @@ from .swarm import Swarm
 
 SERVICES = {'BACKEND': 'backend', 'NEO': 'neo', 'DB': 'db'}     # by the manual's placeholders
 DEPLOY_TIMEOUT = 300
+NOT_FINALIZED = ('NEO %s may still connect without encryption, although it no longer runs here'
+                 % PREVIOUS_RELEASE)
 NEXT_RELEASE = '''rm -rf /srv/next && git clone --quiet REPOSITORY /srv/next && cd /srv/next &&
 sed -i "/^__version__/s/'$/+next'/" neo/own_version.py &&
 docker build --quiet -t %s -f deploy/container/Containerfile .'''
@@ -33,6 +36,7 @@ class Stack:
         self.lab = swarm.lab
         self.name = name
         self.file = file
+        self.is_finalized = True
 
     @property
     def path(self) -> str:
@@ -124,7 +128,8 @@ class Stack:
     def expect_ok(self) -> None:
         def check() -> None:
             status = self.status()
-            expect(status['status'] == 'OK', 'monitoring says %s' % status)
+            awaits_finalize = not self.is_finalized and status['why'] == NOT_FINALIZED
+            expect(status['status'] == 'OK' or awaits_finalize, 'monitoring says %s' % status)
         wait_until(check)
 
     def last_tid(self) -> str:

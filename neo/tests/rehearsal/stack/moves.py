@@ -4,6 +4,7 @@ from typing import Any
 
 import yaml
 
+from ...releases import PREVIOUS_RELEASE
 from ..lab import wait_until
 from ..mishaps import expect
 from ..traffic import Traffic
@@ -68,6 +69,10 @@ def move(site: Site, traffic: Traffic) -> None:
 
 def _prepare(site: Site) -> None:
     site.follow(SERVER)
+    if not site.is_finalized:
+        site.lab.substitute('the image creates a cluster that the previous release can open')
+        site.type("printf 'FROM neo\\nENV NEO_CLUSTER_VERSION=%s' | docker build --quiet -t neo -"
+                  % PREVIOUS_RELEASE)
     site.create_secret()
     site.add_package()
     line = site.lab.manual.listing(PAGE, IMAGE, 'dockerfile').strip()

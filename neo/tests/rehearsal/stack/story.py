@@ -15,13 +15,13 @@ from .site import Site
 
 VISITORS = 4        # enough to occupy all threads of both backends while they wait
 STEPS: dict[str, Callable[[Site, Traffic], None]] = {
+    'upgrade': upgrades.upgrade,    # first: the site has a warning until this finalizes it
     'memory': memory.measure,
     'alerts': monitoring.set_up_alerts,
     'status-page': monitoring.open_status_page,
     'reboot': monitoring.boot_without_the_disk,
     'replace': replacements.replace,
     'hang': replacements.hang,
-    'upgrade': upgrades.upgrade,
     'investigate': investigations.investigate,
     'bad-night': restores.bad_night,
     'lost-volume': restores.lost_volume,
@@ -42,7 +42,7 @@ STEPS: dict[str, Callable[[Site, Traffic], None]] = {
     'return': moves.return_to_relstorage,
 }
 # The others are about Swarm's rules, or do not depend on who starts the containers.
-COMPOSE_STEPS = ('alerts status-page reboot upgrade investigate bad-night staging off-site'
+COMPOSE_STEPS = ('upgrade alerts status-page reboot investigate bad-night staging off-site'
                  ' site-down lost-machine bucket return')
 
 
@@ -59,6 +59,7 @@ def _rehearse(lab: Lab, kind: type[Site], usual_steps: str) -> None:
     steps = {'move': moves.move} | {name: STEPS[name] for name in names}
     with open_node(lab) as swarm:
         site = kind(swarm, 'site', None, PORT)
+        site.is_finalized = 'upgrade' not in names
         moves.start_on_relstorage(site)
         with Traffic(lab, site.machine.name, visitors=VISITORS) as traffic:
             for name, step in steps.items():

@@ -40,6 +40,7 @@ def upgrade(site: Site, traffic: Traffic) -> None:
     with unnoticed(site, traffic):
         site.deploy()
     _check_server(site, traffic, present)
+    _finalize(site)
     expect(_branches(site) == branches, 'a release has begun a new backup')
 
 
@@ -56,6 +57,12 @@ def _deploy_previous_release(site: Site, traffic: Traffic) -> None:
         site.deploy()
     _expect_in_summary(site, 'release ' + PREVIOUS_RELEASE)
     _check_server(site, traffic, PREVIOUS_RELEASE)
+
+
+def _finalize(site: Site) -> None:
+    command, = site.lab.manual.block(PAGE, 'Finalize')
+    site.type('docker exec NEO %s -y' % command)
+    site.is_finalized = True
 
 
 def _rebuild_backends(site: Site, release: str) -> None:
