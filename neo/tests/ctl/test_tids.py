@@ -16,6 +16,7 @@ from neo.cli.tids import is_id, may_be_date, span, tid, tid_to_keep
 from neo.cluster.ids import moment, tid_at, tid_text
 from neo.runtime.system.logs import ZonedFormatter
 from neo.scripts.backup_options import points
+from ..needs import need_package
 
 WHEN = 1797773400               # 2026-12-20 13:30:00 UTC
 
@@ -61,7 +62,7 @@ def test_the_refusal_of_an_abbreviation_shows_times_that_are_accepted() -> None:
     '2026/12/20 14:30:00 GMT+1', '2026/12/20 14:30:0.000000 Europe/Paris',
     "DateTime('2026/12/20 08:30:00 US/Eastern')", '2026/12/20 19:00:00 GMT+0530',
     '2026/12/20 19:00:00 GMT+530', '2026/12/20 10:00:00 GMT-0330', '2026/12/20 12:30:00 Etc/GMT+1',
-    '2026/12/20 22:30:00 Japan', '2026/12/20 13:30:00 GB', 'Dec. 20, 2026 1:30 pm',
+    'Dec. 20, 2026 1:30 pm',
     'December 21, 2026 12:30 am GMT+11', 'Dec 20, 2026 12:30 PM GMT-1', '20 Dec, 2026 01:30 PM',
     'Sunday, December 20, 2026 at 2:30pm europe/paris', '20/Dec/2026:14:30:00 +0100',
     '[20/Dec/2026:14:30:00 +0100]', '"2026-12-20T13:30:00+00:00"', '20261220-133000',
@@ -70,6 +71,12 @@ def test_the_refusal_of_an_abbreviation_shows_times_that_are_accepted() -> None:
 def test_what_zope_plone_and_logs_print(text: str) -> None:
     assert tid(text) == zodb_ids.first_tid(text) == tid_at(WHEN)
     assert not is_id(text)
+
+
+@pytest.mark.parametrize('text', ['2026/12/20 22:30:00 Japan', '2026/12/20 13:30:00 GB'])
+def test_an_old_name_of_a_zone_is_no_abbreviation(text: str) -> None:
+    need_package('tzdata')      # Debian 13's own database lacks these names
+    assert tid(text) == tid_at(WHEN)
 
 
 def test_every_example_of_the_manual() -> None:
